@@ -149,6 +149,7 @@ def test_a_fifo_in_place_of_a_file(db, scheme, setting):
     db.await_state("disconnected")
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("setting, schemes", [
     ("tls_ca_file", ["amqp"]), pytest.param("tls_cert_file", ["amqps", "amqp"], marks=pytest.mark.long_only),

@@ -46,6 +46,7 @@ def test_a_label_that_consumers_read_as_utf8_is_taken(offline, parameter):
     assert offline.value("SELECT count(*) FROM acemq.outbox") == 2
 
 
+@pytest.mark.long_only
 @pytest.mark.compares_installs
 @pytest.mark.parametrize("install", ["extension", "plain"])
 def test_a_label_is_refused_exactly_if_a_consumer_would_misread_the_text(offline, cluster):

@@ -7,6 +7,7 @@ from checks import await_until
 from consuming import WAIT, call, consume, publish, role
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("release_all", [False, pytest.param(True, marks=pytest.mark.long_only)])
 def test_a_stuck_copy_is_reported_until_it_is_discarded_or_released(db, release_all):
     db.configure(max_attempts=1, retry_delay="1h", retry_delay_max="1h")

@@ -113,6 +113,7 @@ def check_stop(db, incident, others):
     assert "consumers" in findings(db) and counts(db) == before
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed, shares", [
     (1, False), *(pytest.param(n, False, marks=pytest.mark.long_only) for n in (0, *range(2, 21))),
     (0, True), *(pytest.param(n, True, marks=pytest.mark.long_only) for n in range(1, 7))])

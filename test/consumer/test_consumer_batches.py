@@ -112,6 +112,7 @@ def test_a_key_that_somebody_else_holds_waits_alone(db):
     assert handled(db) == [0, 1, 3, 4]
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("failure, options, error", [
     ("RAISE 'bad';", {}, "bad"), ("INSERT INTO child VALUES (1);", {}, "child_id_fkey"),

@@ -102,6 +102,7 @@ ROWS_TO_CENTS = "LOCK account; UPDATE account SET amount = amount * 100;"
 PRICE = "CREATE OR REPLACE FUNCTION price() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN {}; END';"
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("acemq-relay does not repeat a call that has succeeded during a migration")
 @pytest.mark.parametrize("migration, waits", [
     (TO_CENTS + "{replace}", True), (TO_CENTS + "{replace}", False), (ROWS_TO_CENTS + "{replace}", False),
@@ -168,6 +169,7 @@ def test_an_old_snapshot_does_not_miss_a_rewritten_table(db):
     assert db.value("SELECT amount FROM account") == 1
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("lock_timeout, timeout, migration", [
     ("100 ms", "30 s", "CREATE INDEX ON account (id)"), ("0", "1 s", "UPDATE account SET id = 2")])
@@ -193,6 +195,7 @@ def test_a_failing_message_ends_although_every_call_overlaps_ddl(db):
     assert calls(db) == 21
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_roles_new_setting_applies_from_the_next_message(db):
     with role(db) as name:

@@ -118,6 +118,7 @@ def test_each_queue_of_a_fan_out_has_its_own_keys(db):
     assert sorted(effect["queue"] for effect in await_effects(db, 2)) == ["a", "b"]
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_selectors(db):
     selectors = {"c": "correlation_id", "r": "routing_key", "h": "header:kéy", "p": "payload:a.0.b", "n": "none"}
@@ -139,6 +140,7 @@ def test_selectors(db):
     await_consumer(db, "p", acked=4, duplicates=3)
 
 
+@pytest.mark.long_only
 def test_a_key_that_a_library_has_claimed_is_put_back(db):
     consume(db, idempotency_scope="")
     call(db, "idempotency_claim", "m1", owner="library")

@@ -137,7 +137,7 @@ def assert_all_in_cents(outcomes):
 
 
 @pytest.mark.parametrize("reach", FUNCTIONS)
-@pytest.mark.long_only(except_every=3)
+@pytest.mark.long_only
 def test_a_function_changes(db, reach, long_run):
     definition, others, statement = FUNCTIONS[reach]
     old, new = definition.format(price=30), definition.format(price=3000)

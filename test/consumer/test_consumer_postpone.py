@@ -27,6 +27,7 @@ def postponements(db):
                     " AND labels ->> 'outcome' = 'in_progress'")
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("streams need the extension", cases=["stream"])
 @pytest.mark.both_installs
 @pytest.mark.parametrize("kind, meanwhile, in_the_end", [("unordered", [1, 2], [1, 2, 0]), ("ordered", [2], [2, 0, 1]),

@@ -92,6 +92,7 @@ def test_ordinary_sql_works_and_an_error_at_commit_fails_one_message(db):
     await_until(lambda: listener.poll() or listener.notifies, WAIT, "the notification arrives")
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_timeout_is_a_failed_attempt_and_the_process_lives_on(db):
     at_commit(db, "PERFORM pg_sleep(600);")
@@ -182,6 +183,7 @@ def test_the_handler_is_replaced_under_load(db):
     assert errors(db, 1) == ["new code"]
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("it tests the worker's own process or settings")
 def test_a_restored_consumer_goes_on_after_relay_resume(db, cluster, relay_settings):
     dump = os.path.join(new_dir("dump", cluster.user), "dump")

@@ -259,6 +259,7 @@ def test_the_options_are_checked(db):
     assert [consumer(db)[column] for column in ("on_error", "stop_after")] == ["dead_letter", 1]
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs(long=True)
 def test_the_doctor_counts_failed_calls_that_will_be_retried(db):
     prepare(db, 10, range(1, 11))

@@ -52,6 +52,7 @@ def by_number(db, queue, count):
     return {int(copy.headers[-6:]): (copy.body, *parts(copy.headers)) for copy in db.vhost.drain(queue, count, WAIT)}
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("encoded_db", ["UTF8", "LATIN1"], indirect=True)
 @pytest.mark.extension_only("replay needs the extension")
 def test_a_retry_sends_what_a_replay_sends(encoded_db, undecoded):  # noqa: F811

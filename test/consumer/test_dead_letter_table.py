@@ -187,6 +187,7 @@ def test_a_role_has_the_rows_of_its_consumers_only(db):
         call(db, "consumer_drop", "q")
 
 
+@pytest.mark.long_only
 def test_lookups_use_indexes_and_a_bulk_retry_keeps_its_memory(db, long_run):
     count = 1_000_000 if long_run else 12_000
     consume_to_table(db)

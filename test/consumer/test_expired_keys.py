@@ -33,6 +33,7 @@ def test_an_expired_key_that_is_still_stored_counts(db):
     assert calls(db) == 1
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("purge", ["relay", "call"])
 def test_a_duplicate_waits_through_a_long_pause(db, purge):
     consume(db)

@@ -146,6 +146,7 @@ def new_shop(install, install_cluster, broker):
         yield lambda way, seed, size: Shop(stack, install, install_cluster, broker, way, seed, size)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("way, seed", [(StateDefine, 1), *(
     pytest.param(*case, marks=pytest.mark.long_only)
     for case in [(StateDefine, 2), (StateTrigger, 1), (StateTrigger, 2)])])

@@ -245,6 +245,7 @@ def test_an_id_is_read_once_for_each_table_and_trigger(session, writes):
     assert fetch(session, "SELECT last_value FROM reads")[0][0] <= 2 * 3
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("counts", ["on", "off"])
 @pytest.mark.parametrize("seed", range(3))
 def test_no_read_that_is_needed_is_skipped(session, seed, counts):

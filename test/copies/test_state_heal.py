@@ -106,7 +106,7 @@ def publish(objects, shown, **options):
     return objects + view(shown) + define("v", tables, **options) + ROWS
 
 
-@pytest.mark.long_only(except_every=7)
+@pytest.mark.long_only
 @pytest.mark.parametrize("change", CHANGES)
 def test_a_look_heals_the_copy(shop, change):
     objects, shown, statements = CHANGES[change]
@@ -120,6 +120,7 @@ def test_a_look_heals_the_copy(shop, change):
     assert sent(session, LOOK) == []
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("change", ["rename a label", "rename an attribute", "a search mapping"])
 def test_a_definition_heals_the_copy_before_any_look(shop, change):
     objects, shown, statements = CHANGES[change]
@@ -142,7 +143,7 @@ MISFITS = {
 }
 
 
-@pytest.mark.long_only(except_every=3)
+@pytest.mark.long_only
 @pytest.mark.parametrize("misfit", MISFITS)
 def test_a_look_finds_the_writes_that_the_triggers_miss(shop, misfit):
     options, change, write = MISFITS[misfit]

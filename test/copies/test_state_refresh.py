@@ -137,6 +137,7 @@ def test_the_pages_miss_no_id_of_any_type(session, type):
         assert_exact(session, "v")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("volatility", ["STABLE", "VOLATILE"])
 def test_a_row_that_fails_holds_up_no_other(session, volatility):
     function = (f"{REPLACED} f(id int) RETURNS int LANGUAGE plpgsql {volatility}"
@@ -174,6 +175,7 @@ def test_keys_of_a_former_definition_become_no_dead_letter(published):
     assert fetch(published, DEAD) == []
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("exchange, version", [("x", 1), ("y", 1), ("x", 2), ("y", 2)])
 def test_it_deletes_no_row_of_another_source(session, exchange, version):
     fetch(session, "CREATE TABLE others AS SELECT 2 AS id; CREATE TABLE texts AS SELECT 'a' AS id;" + define()

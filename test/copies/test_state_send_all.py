@@ -118,6 +118,7 @@ PAUSE = """
 """
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("first, then", [
     ("UPDATE orders SET total = 1 WHERE id = 2", "UPDATE orders SET total = 1 WHERE id = 1"),
     ("LOCK lines", "UPDATE orders SET total = 1 WHERE id = 2"),
@@ -161,6 +162,7 @@ def test_after_an_interruption_a_second_call_is_enough(shop, pool):
     assert_exact(session)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_queue_that_takes_nothing_holds_up_no_other(db):
     db.vhost.declare("others", exchange="x")

@@ -37,6 +37,7 @@ def check(db, shape, seed, rounds):
     assert len(bodies) > rounds / 4 and db.sql("SELECT error FROM acemq.dead_letters") == []
 
 
+@pytest.mark.long_only
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(2, 11))])
 def test_a_generated_view(live_shop, by_size, seed):

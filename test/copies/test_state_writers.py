@@ -77,6 +77,7 @@ def test_other_roles_do_not_see_the_last_id(shop):
                      "SELECT last_value FROM pg_sequences WHERE sequencename = 'state_lastval'") == [(None,)]
 
 
+@pytest.mark.long_only
 def test_a_regclass_key_does_not_depend_on_the_search_path(live_shop):
     live_shop.sql("CREATE SCHEMA far; CREATE TABLE far.away ();"
                   "CREATE TABLE marks (id int PRIMARY KEY, target regclass);"
@@ -158,7 +159,7 @@ MIGRATIONS = {
 }
 
 
-@pytest.mark.long_only(except_every=5)
+@pytest.mark.long_only
 @pytest.mark.parametrize("case", MIGRATIONS)
 def test_writes_go_on_and_the_steps_of_the_page_recover(live_shop, case):
     migration, finding, steps = MIGRATIONS[case]

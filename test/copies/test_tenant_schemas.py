@@ -18,6 +18,7 @@ def send_all(db, source, exchange="x", version=1, queue=None):
     db.sql("CALL acemq.state_send_all(%s, 'order', %s, %s, %s)", (exchange, source, version, queue))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("queue", [None, "finance"])
 @pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(3, 18))])
 def test_the_copy_has_the_rows_of_all_tenants(shop, seed, queue):

@@ -76,6 +76,7 @@ def use(db):
         advance(db, name, 10)
 
 
+@pytest.mark.long_only
 def test_a_release_is_rolled_back_and_goes_out_again(db):
     session = db.connect()
     db.sql = lambda query, params=None: fetch(session, query, params)
@@ -109,6 +110,7 @@ RIVALS = [
 ]
 
 
+@pytest.mark.long_only
 def test_a_rival_is_refused_by_hand_and_in_a_deploy(db):
     deploy(db, *BILLING, *SHIPPING)
     for rival, text in RIVALS:

@@ -131,6 +131,7 @@ def test_a_run_that_starts_during_the_removal_is_not_orphaned(db):
     db.sql("ROLLBACK")
 
 
+@pytest.mark.long_only
 def test_a_dump_has_the_kept_state_and_the_claims(db, new_db, cluster):
     deploy(db, *service("a"), name="first")
     deploy(db, "declare_exchange('orders')")
@@ -284,6 +285,7 @@ def test_other_changes_that_are_reported(db):
     assert_warns(db, script(*service("c", "new", handler="other")), 'does not finish queue "b"')
 
 
+@pytest.mark.long_only
 def test_a_routing_key_that_seems_misspelt(db):
     right, generator = "order.placed", random.Random(1)
 

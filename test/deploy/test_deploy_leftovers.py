@@ -77,6 +77,7 @@ def test_another_role_with_the_scope_gets_nothing(db):
         deploy(db)
 
 
+@pytest.mark.long_only
 def test_a_handler_that_gets_the_backlog_of_another_is_reported(db):
     deploy(db, *service("a", keys=["order.paid"]))
     for queue, keys, function, warns in [("b", ["order.refunded"], "other", True), ("a", ["order.x"], "other", True),
@@ -135,6 +136,7 @@ def test_a_saga_that_comes_back_paused_is_reported(db):
         assert paused(db) == set()
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_who_inherits_a_pause(db):
     shared = {"idempotency_scope": "s"}
@@ -200,6 +202,7 @@ def test_readers_of_a_stream_share_a_scope_only_if_they_have_keys(db):
         assert_warns(db, script(*reader("one", **options), *reader("two", handler="other", **options)), *expected)
 
 
+@pytest.mark.long_only
 def test_overlaps_are_found_without_trying_each_pair(db, long_run):
     generator = random.Random(1)
     types = ["topic", "direct", "fanout", "headers"]

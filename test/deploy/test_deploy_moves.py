@@ -54,6 +54,7 @@ def test_backlog_retries_and_postponed_messages_follow(db):
     assert consumer(db, "billing")["duplicates"] == db.vhost.count("a") == 0
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("queues", ["aba", pytest.param("abcbac", marks=pytest.mark.long_only)])
 def test_order_is_kept_through_rollbacks_in_the_middle_of_a_move(db, queues):
     handler(db)
@@ -70,6 +71,7 @@ def test_order_is_kept_through_rollbacks_in_the_middle_of_a_move(db, queues):
     assert declared(db) == {"orders", queues[-1], f"orders -> {queues[-1]} (placed)"}
 
 
+@pytest.mark.long_only
 def test_it_waits_for_messages_that_another_connection_holds(db):
     handler(db)
     deploy_paused(db, *service("a"))
@@ -199,6 +201,7 @@ def test_it_stays_with_an_old_queue_that_does_not_answer(db):
     await_clean_doctor(db)
 
 
+@pytest.mark.long_only
 def test_order_is_kept_when_a_split_is_rolled_back(db):
     def pay(numbers):
         db.sql("SELECT acemq.outbox_add('orders', 'paid', jsonb_build_object('n', n), ordering_key => 'k')"

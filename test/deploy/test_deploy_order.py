@@ -40,6 +40,7 @@ def test_it_warns_whatever_is_paused(new_db, ordered_by):
             name, paused, warnings)
 
 
+@pytest.mark.long_only
 def test_draining_the_queues_keeps_the_order(db):
     handler(db)
     one, two, _ = layouts("payload:customer")

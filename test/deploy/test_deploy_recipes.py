@@ -11,6 +11,7 @@ pytestmark = pytest.mark.usefixtures("lenient")
 PAGE = "deploys/deploys.md"
 
 
+@pytest.mark.long_only
 def test_a_shared_scope_is_retired_without_repeating_or_skipping_a_message(db):
     begin, split, pause, retire, share, merge = code_blocks(
         PAGE, "sql", "Split, merge or move a consumer", marked=False)

@@ -266,6 +266,7 @@ class Releases:
         await_consumer(self.books, "billing", state="consuming")
 
 
+@pytest.mark.long_only
 def test_at_full_an_optional_field_passes_in_any_order_and_euros_wait(db, shop):
     releases = Releases(shop, db, VERSIONS, ["cents", "cents", "euros"], ordered_by="routing_key")
     releases.begin()

@@ -55,6 +55,7 @@ def test_a_low_delivery_limit_only_warns_because_0_9_0_accepted_it(db, order):
     assert db.sql("SELECT name FROM acemq.consumer") == [("c",)]
 
 
+@pytest.mark.long_only
 def test_a_short_retention_is_not_said_to_lack_its_unit(db):
     change = "UPDATE acemq.settings SET " if db.is_plain else f"ALTER DATABASE {db.name} SET acemq."
     for name in ("outbox", "idempotency", "dead_letter", "claim_check", *(() if db.is_plain else ["saga"])):

@@ -54,6 +54,7 @@ def test_wrong_calls(db):
     assert "may have been committed" in error_of(call, db, "deploy_end").diag.message_detail
 
 
+@pytest.mark.long_only
 def test_a_removal_needs_a_new_version(db):
     base = service("a")[:2]
     extras = {"exchange": "declare_exchange('e')", "queue": "declare_queue('q')", "binding": service("a")[2],

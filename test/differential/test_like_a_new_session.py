@@ -158,6 +158,7 @@ def assert_like_a_new_session(host, rng, uses, plans):
     assert not findings, "\n".join(findings)
 
 
+@pytest.mark.long_only
 def test_some_migrations(host):
     rng = random.Random(69)
     plans = [([name], "before") for name in ("partitioned successor", "overload", "domain earlier in the path")]
@@ -165,6 +166,7 @@ def test_some_migrations(host):
     assert_like_a_new_session(host, rng, rng.sample(USES, 80), plans)
 
 
+@pytest.mark.long_only
 def test_migrations_with_partitions(host):
     uses = [use for use in USES if "item" in use[1] and "UPDATE" not in use[1]]
     assert_like_a_new_session(host, random.Random(5), uses, [([name], "before") for name in WITH_PARTITIONS])
@@ -239,6 +241,7 @@ def test_each_migration_under_steady_traffic(host):
     assert not findings
 
 
+@pytest.mark.long_only
 def test_routine_work_ends_no_session(host):
     shop = Shop(host, USES[:10])
     shop.rebuild("integer", ROUTINE_OBJECTS)

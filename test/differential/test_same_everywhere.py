@@ -116,6 +116,7 @@ def numbered(prefix, plans):
     return [Message(f"{prefix}_{n}", *plan) for n, plan in enumerate(plans)]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("part", [
     "sample", *(pytest.param(part, marks=long_only) for part in ("all", "slow", "shared"))])
 def test_each_step_on_its_own(hosts, part):
@@ -158,6 +159,7 @@ def test_each_step_on_its_own(hosts, part):
             for host in entry.hosts for step in entry.steps if step in names} <= findings.permitted
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=long_only) for n in range(1, 8))])
 def test_generated_handlers_and_roles(hosts, seed):
     rng, prefix = random.Random(seed), f"t{next(_trials)}"

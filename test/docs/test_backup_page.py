@@ -225,6 +225,7 @@ def test_the_steps_undo_releases_while_the_original_still_runs(db, relay_setting
         assert db.sql("TABLE effects") == []
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("is_readable", [pytest.param(True, marks=pytest.mark.long_only), False])
 def test_a_schema_id_or_claim_check_never_means_something_else(db, relay_settings, is_readable):
@@ -332,6 +333,7 @@ def test_an_ordered_receiver_gets_the_lost_messages_before_the_queued_ones(db, r
                 assert [effect["id"] for effect in await_effects(copy, send())] == sent
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_cancelled_reminders_are_not_sent(db, relay_settings):
     db.vhost.declare("reminders")
@@ -389,6 +391,7 @@ def test_shipped_orders_are_not_refunded(db, relay_settings, is_settled):
         assert copy.sql("""SELECT * FROM acemq.doctor() WHERE "check" LIKE '%%saga%%' AND ok IS FALSE""") == []
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("the URL belongs to acemq-relay, and is in no dump")
 def test_a_staging_copy_gets_its_own_broker(db, broker, relay_settings):
     staging = broker.vhost()

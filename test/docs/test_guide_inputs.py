@@ -207,7 +207,7 @@ def use_up_attempts(sql):
         pass
 
 
-@pytest.mark.long_only(except_every=7)
+@pytest.mark.long_only
 @pytest.mark.parametrize("example, steps, expected", [
     pytest.param(example, steps, expected, id=f"{example}: {name}", marks=MARKS.get(example, ()))
     for example, cases in CASES.items() for name, steps, expected in cases])

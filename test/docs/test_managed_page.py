@@ -58,6 +58,7 @@ def test_monitoring(shop, broker):
         await_until(lambda: shop.run("prometheus", connected) == [(1,)], 60, "the exporter's role sees the relay")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("role", [OWNER, "backups"])
 def test_backup_and_restore(cluster, shop, tmp_path, role):
     """The copy belongs to another role, as it may on another server."""

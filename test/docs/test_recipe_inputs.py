@@ -263,7 +263,7 @@ def errors_of(session, statement):
     return [error for (error,) in fetch(session, "SELECT error FROM acemq.test_drain() WHERE error <> 'canceled'")]
 
 
-@pytest.mark.long_only(except_every=5)
+@pytest.mark.long_only
 @pytest.mark.parametrize("recipe, statements, rows, error", CASES)
 def test_other_input(module_db, recipe, statements, rows, error):
     """The session has a default tenant, as a role or a database can."""
@@ -344,6 +344,7 @@ SEARCHES = [("joann@example.com", "ann@example.com", True), ("joann@example.com"
             ("a.b@example.com", "a_b@example.com", False)]
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("sagas", cases=["saga"])
 @pytest.mark.parametrize("place", PLACES)
 def test_the_search_for_a_person_lists_and_deletes_nothing(module_db, install, place):
@@ -373,6 +374,7 @@ def test_the_search_for_a_person_lists_and_deletes_nothing(module_db, install, p
             run("ROLLBACK TO empty")
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("stream readers")
 def test_a_rebuild_books_each_payment_once(db):
     db.sql(definition_of(BALANCES))

@@ -108,6 +108,7 @@ def test_an_id_that_was_used_twice_stands_for_two_messages(sender):
     assert db.value(RESEND) == 2
 
 
+@pytest.mark.long_only
 def test_each_key_that_selects_nothing_is_named(sender):
     """The next step empties the queue, so a misspelling must not pass in silence."""
     def warnings(statement):

@@ -123,6 +123,7 @@ def test_waiting_for_a_dead_workers_lease_costs_no_attempt(service):
     assert_each_was_charged_once(service)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_worker_that_has_lost_its_claim_records_nothing(service):
     """Another worker takes the key over during the call, and dies."""
@@ -188,6 +189,7 @@ def test_recording_fails_after_the_charge_and_the_message_is_repeated(service):
 # ---- ordinary days in production ----
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("speed, outage_seconds", [
     pytest.param(250, 1.2, id="five minutes, 250 times as fast"),
     pytest.param(1, 45, id="45 seconds", marks=pytest.mark.long_only)])
@@ -320,6 +322,7 @@ def test_sigterm_lets_the_api_answer(service):
     assert service.status(placing.result()) == "placed" and api.wait(60) == 0
 
 
+@pytest.mark.long_only
 def test_a_lost_connection_is_logged_briefly(service):
     service.order("before")
     service.db.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = %s", (service.role,))

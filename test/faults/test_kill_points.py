@@ -163,7 +163,7 @@ def check_relay(db, load, queue, failing, lonely):
     load.await_empty()
 
 
-@pytest.mark.long_only(except_every=5)
+@pytest.mark.long_only
 @pytest.mark.parametrize("way", ["kill", "error"])
 @pytest.mark.parametrize("point", SCHEDULER_POINTS)
 def test_the_scheduler_dies(database, point, way):

@@ -33,7 +33,7 @@ PLACES = [
 ]
 
 
-@pytest.mark.long_only(except_every=3)
+@pytest.mark.long_only
 @pytest.mark.parametrize("place", PLACES, ids=lambda place: "{} {} {} at {}".format(*place))
 @pytest.mark.parametrize("way", ["cut", "reset"])
 @pytest.mark.sampled

@@ -50,6 +50,7 @@ def test_json_that_exhausts_the_memory_is_parked_once(capped, queue, content_typ
     assert "exited with" not in capped.cluster.log_since(mark)
 
 
+@pytest.mark.long_only
 def test_a_body_that_expands_to_a_gigabyte_is_parked(capped):
     consume(capped)
     bomb = gzip.compress(b" " * 32 * MB) * 32

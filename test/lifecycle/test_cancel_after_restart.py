@@ -45,6 +45,7 @@ def await_attempt(db, message_id):
                                " AND next_attempt_at > now()", (message_id,)))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("mode", ["immediate", pytest.param("fast", marks=long)])
 def test_only_what_was_due_before_a_restart_is_refused(shop, mode):
     call(shop, "schedule_in", "1 day", "", "events", "1", message_id="timer")

@@ -42,6 +42,7 @@ def relaying(cluster, broker, **settings):
             yield db, proxy, vhost, queue
 
 
+@pytest.mark.long_only
 def test_the_clock_is_set_back(shifted, clock, broker):
     """With the broker away: it is connected to again, what waited goes out, and what is due by the new time waits for it."""
     with relaying(shifted, broker) as (db, proxy, vhost, queue):

@@ -216,6 +216,7 @@ def move(cluster):
     cluster.first_start()
 
 
+@pytest.mark.long_only
 def test_a_snapshot_beside_its_original_takes_no_message(shop, other):
     consume(shop, prefetch=1)
     await_consumer(shop, state="consuming")

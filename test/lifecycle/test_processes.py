@@ -158,6 +158,7 @@ def test_drop_database_force(cluster):
             cluster.sql("DROP DATABASE shop WITH (FORCE)")
 
 
+@pytest.mark.long_only
 def test_drop_database_right_after_create_extension(cluster):
     """The worker is somewhere between asked for and attached."""
     for _ in range(5):
@@ -364,7 +365,7 @@ def test_all_sessions_are_ended(cluster, shop):
     await_worker(cluster, shop, other_than={before}, timeout=13)
 
 
-@pytest.mark.long_only(except_every=3)
+@pytest.mark.long_only
 @pytest.mark.parametrize("mode", ["fast", "smart", "immediate"])
 def test_shutdown(mode):
     with Cluster() as own, throwaway(own, "one", "two"):
@@ -430,6 +431,7 @@ def test_a_requested_departure_is_quiet(cluster, db):
             assert any(departs_quietly(cluster, db, name) for _ in range(3)), name
 
 
+@pytest.mark.long_only
 def test_a_departure_while_the_broker_does_not_answer(db, broker):
     """The goodbye takes a second at most, and cutting it short is no FATAL either."""
     pid = await_worker(db.cluster, db.name)
@@ -526,6 +528,7 @@ def test_settings_of_others_do_not_reach_the_worker(db):
     assert not re.search(rf"\[{pid}\] .*(ERROR|FATAL|WARNING)", cluster.log_since(mark))
 
 
+@pytest.mark.long_only
 def test_a_bad_setting_does_not_keep_the_server_down():
     with Cluster({"acemq.url": "http://user:sesame@host", "acemq.tls_ca_file": "/nowhere"}) as own, \
             throwaway(own, "shop"):

@@ -42,6 +42,7 @@ def caught_up(primary, standby):
                 "the standby has it all")
 
 
+@pytest.mark.long_only
 def test_promotion(install, broker, long_run):
     """With a backlog that the primary had begun to send, one that it had not, and messages due later.
 

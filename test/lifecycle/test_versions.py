@@ -95,6 +95,7 @@ def all_came(db, collector, ledger):
     ledger.check(collector.ids, duplicates=1000)
 
 
+@pytest.mark.long_only
 def test_library_newer_than_the_sql(shop, server):
     """Files are replaced, the server restarted: messages wait until the extension is updated, which needs no restart."""
     ledger = Ledger()

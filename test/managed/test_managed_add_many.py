@@ -60,6 +60,7 @@ def compare(session, arguments, context=""):
     return expected
 
 
+@pytest.mark.long_only
 @pytest.mark.compares_installs
 def test_random_calls(both, long_run):
     thresholds = "SET LOCAL acemq.claim_check_threshold = {}", "UPDATE acemq.settings SET claim_check_threshold = {}"
@@ -74,6 +75,7 @@ def test_random_calls(both, long_run):
         assert any("its id is in use" in outcome for outcome in outcomes)
 
 
+@pytest.mark.long_only
 @pytest.mark.compares_installs
 def test_limits_apply_to_each_element(both):
     """The longest message id decides whether the headers fit."""

@@ -80,6 +80,7 @@ def test_the_owner_needs_no_access_to_the_schema_of_a_handler(plain):
         assert error_of(fetch, hers, "SELECT acemq.consumer_alter('4', log => true)").pgcode == "42883"
 
 
+@pytest.mark.long_only
 def test_no_report_makes_the_readers_fail(plain):
     handler(plain)
     call(plain, "consumer_create", "q", "q", "handle", run_as=OWNER)

@@ -61,6 +61,7 @@ def frozen(cluster):
             os.kill(pid, signal.SIGCONT)
 
 
+@pytest.mark.long_only
 def test_an_outage_costs_no_attempt_and_no_delivery(own, vhost):
     define(own, vhost, AT_GATE, max_attempts=1, prefetch=50, timeout="3 s")
     with relay(own, ACEMQ_HEARTBEAT="1") as process:
@@ -95,6 +96,7 @@ def test_what_is_acknowledged_survives_a_crash(own, vhost):
     assert numbers(own) == list(range(200)) and vhost.count("q") == 0
 
 
+@pytest.mark.long_only
 def test_a_cancelled_wait_for_the_standby_acknowledges_nothing(own, vhost):
     waiting = "SELECT pid, query_start FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
     define(own, vhost)
@@ -113,6 +115,7 @@ def test_a_cancelled_wait_for_the_standby_acknowledges_nothing(own, vhost):
     assert calls(own) == 1
 
 
+@pytest.mark.long_only
 def test_through_a_pooler_order_holds_and_no_session_state_is_left(plain, vhost):
     define(plain, vhost, "SET work_mem = 77; PERFORM pg_advisory_lock(5, 5);" + FAILS_AT_SEVENS,
            max_attempts=2, retry_delay="1 ms", on_error="dead_letter", ordered_by="routing_key", timeout="41 s")
@@ -134,6 +137,7 @@ def test_through_a_pooler_order_holds_and_no_session_state_is_left(plain, vhost)
         assert backends > 0 and plain.sql("SELECT 1 FROM pg_locks WHERE locktype = 'advisory'") == []
 
 
+@pytest.mark.long_only
 def test_a_slow_call_holds_up_nothing_and_sigterm_lets_it_finish(plain, vhost):
     define(plain, vhost, AT_GATE)
     vhost.declare("out")

@@ -2,6 +2,8 @@
 
 import random
 
+import pytest
+
 from checks import await_until
 from cluster import fetch
 from consuming import await_consumer, handler
@@ -50,6 +52,7 @@ def test_a_poll_that_reads_no_table_misses_no_message(plain):
     assert shortcuts > 0
 
 
+@pytest.mark.long_only
 def test_the_version_changes_with_the_definitions(plain):
     session = plain.connect(True, user=OPERATOR)
     plain.sql("SELECT acemq.grant_access(%s, 'consumer')", (OPERATOR,))

@@ -150,6 +150,7 @@ def test_a_restore_without_privileges_is_closed_again(plain):
         copy.sql(MOVE)
 
 
+@pytest.mark.long_only
 @pytest.mark.compares_installs
 def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_settings):
     psql(plain, """

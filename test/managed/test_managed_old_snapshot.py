@@ -2,12 +2,15 @@
 
 import datetime
 
+import pytest
+
 from cluster import fetch
 from consuming import await_consumer, call, consume, publish_numbers
 from managed import served_database
 from receiving import eventually
 
 
+@pytest.mark.long_only
 def test_counters_are_reported_less_often_while_each_report_reads_many_dead_rows(bare_cluster, vhost):
     def report_of(number):
         publish_numbers(db, [number])

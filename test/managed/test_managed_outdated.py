@@ -103,6 +103,7 @@ CHANGES_OF_OBJECTS = [
     "ALTER DATABASE plain SET work_mem = '5MB'", f"ALTER ROLE {OPERATOR} IN DATABASE plain SET work_mem = '6MB'"]
 
 
+@pytest.mark.long_only
 def test_each_change_of_a_function_or_another_object_ends_the_session(db):
     """PostgreSQL renews most plans by itself, so a handler's results would not show a part that the check lacks."""
     db.sql(OBJECTS + "; CREATE TABLE backends (id text, pid int); GRANT ALL ON backends TO PUBLIC")
@@ -183,6 +184,7 @@ def test_a_failure_after_a_migration_costs_no_attempt(db):
     assert await_consumer(db, acked=6)["dead_lettered"] == 0
 
 
+@pytest.mark.long_only
 def test_constant_ddl_stops_no_consumer(db):
     consume(db, "")
     publish_numbers(db, range(1, 20))
@@ -231,6 +233,7 @@ def test_times_from_another_clock_stop_neither_checks_nor_calls(db):
         assert db.value("SELECT amount::text FROM invoices") == amount
 
 
+@pytest.mark.long_only
 def test_a_message_behind_a_backlog_of_shared_transactions_sees_a_migration_in_between(db):
     """Those rounds get calls after their check was sent.  Each body is the least scale that its call must find."""
     def await_calls(count):

@@ -40,6 +40,7 @@ def test_the_owner_deploys_and_so_takes_the_consumers_over(staging):
     assert roles(staging) == {"staging"}
 
 
+@pytest.mark.long_only
 def test_the_owner_alters_and_drops_them_and_others_do_not(plain, staging):
     fetch(staging, "SELECT acemq.grant_access('stranger', 'consumer'), acemq.grant_access('stranger', 'operator')")
     stranger = type(plain)(plain.cluster, "staging").connect(True, user="stranger")

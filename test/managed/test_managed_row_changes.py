@@ -172,6 +172,7 @@ def test_generated_writes_and_migrations(bare_cluster, plain, long_run):
     assert seen.keys() >= {"truncate", "22023", "42703"}, seen
 
 
+@pytest.mark.long_only
 @pytest.mark.compares_installs
 def test_generated_lists_of_the_columns_to_send(bare_cluster, plain, long_run):
     events = 0

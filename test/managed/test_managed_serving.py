@@ -21,6 +21,7 @@ def consuming(db, name, **environment):
             print(process.logged())
 
 
+@pytest.mark.long_only
 def test_the_set_consumer_is_enough_behind_a_pooler(db):
     """`db` has a relay that sends, as another role."""
     for queue in ("q", "many", "ask", "answers"):
@@ -83,6 +84,7 @@ def test_an_ordered_consumer_that_every_process_has_given_up_has_a_problem(db):
         assert "cannot reach the broker" in (problem or "")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("fault", [signal.SIGKILL, pytest.param(signal.SIGTERM, marks=pytest.mark.long_only)])
 def test_an_ordered_consumer_has_one_process_at_a_time(db, fault):
     with role(db, "consumer") as name, consuming(db, name) as first:

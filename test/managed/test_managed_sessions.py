@@ -116,6 +116,7 @@ def test_the_pool_keeps_its_backends_and_what_connect_query_has_set(plain, vhost
             assert sorted(after) == [(*expected, "7min", pid) for (pid,) in sorted(backends)]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("connect_query", [None, pytest.param("SET search_path = public; SET app.tenant = 'a'",
                                                               marks=pytest.mark.long_only)])
 def test_a_handler_gets_no_setting_that_another_client_has_left(plain, vhost, connect_query):
@@ -173,6 +174,7 @@ def test_a_pooler_may_give_each_backend_other_settings(plain, vhost):
             await_consumer(plain, acked=1000)
 
 
+@pytest.mark.long_only
 def test_a_timeout_behind_a_lock_costs_no_attempt_with_slow_commits_and_another_role(plain, vhost):
     with role(plain, "consumer") as name, role(plain, "consumer") as login:
         plain.sql(f"""{INVOICES}; INSERT INTO invoices VALUES (0); GRANT {name} TO {login};

@@ -25,6 +25,7 @@ def consuming_through(db, vhost, pool_size):
             yield relay
 
 
+@pytest.mark.long_only
 def test_no_message_waits_for_a_connection_that_the_pool_lacks(plain, vhost):
     """Further messages keep the pool's connections in use, so a message that waits for one is repeated at best."""
     later = itertools.count(40, 4)

@@ -64,6 +64,7 @@ def test_cancel_does_not_lock_a_row_in_flight(plain):
     assert plain.value("SELECT xmax::text FROM acemq.outbox") == last_locker
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("cause, commits, text", [
     pytest.param("SELECT acemq.outbox_claim()", False, "_claim_lock", id="open claim"),
     pytest.param("LOCK acemq.outbox", False, "AccessExclusiveLock on acemq.outbox", id="table lock",

@@ -21,6 +21,7 @@ TABLES = [
     "SELECT md5(payload) FROM acemq.claim_check ORDER BY 1"]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("functions, threshold", [
     ("^(outbox_(add|cancel|release|discard|purge)|schedule_)", -1),
     ("^(outbox_add|claim_check_)", 2000),

@@ -40,6 +40,7 @@ def test_dropped_events_cost_no_round_trip_each(plain, vhost):
     assert [int(m.body) for m in vhost.drain("q")] == list(range(10, 501, 10))
 
 
+@pytest.mark.long_only
 def test_a_relay_that_was_frozen_sends_nothing_that_it_has_lost(plain, vhost, proxy):
     vhost.declare("q")
     plain.sql("SELECT acemq.outbox_add('', 'q', n::text, ordering_key => 'a') FROM generate_series(1, 300) n")
@@ -57,6 +58,7 @@ def test_a_relay_that_was_frozen_sends_nothing_that_it_has_lost(plain, vhost, pr
     assert collections.Counter(numbers[:5]) + collections.Counter(range(1, 302)) >= collections.Counter(numbers)
 
 
+@pytest.mark.long_only
 def test_a_relay_that_was_frozen_alone_repeats_nothing(plain, vhost):
     vhost.declare("q")
     plain.sql("SELECT acemq.outbox_add('', 'q', n::text, ordering_key => 'a') FROM generate_series(1, 500) n")

@@ -74,6 +74,7 @@ def test_every_check_has_a_rule_or_a_reason(tmp_path):
     assert [alert for alert in RULES if alert not in read("README.md")] == []
 
 
+@pytest.mark.long_only
 def test_an_incident_has_one_alert_and_routine_has_none(tmp_path):
     stopped, paused = 'acemq_consumer_in_state{state="stopped"}', 'acemq_relay_in_state{state="paused"}'
     evaluate(tmp_path, [
@@ -138,11 +139,13 @@ HISTORIES = {
         history(saga_runs(compensated="0+1x40"), (30,), (120,))]}
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("name", HISTORIES)
 def test_an_alert_fires_and_clears(tmp_path, name):
     evaluate(tmp_path, HISTORIES[name], every="5m")
 
 
+@pytest.mark.long_only
 def test_no_database_mutes_another(tmp_path):
     def case(label, ours, theirs, *alerts):
         return history(for_half_an_hour(*(name.replace("}", f', {label}="{place}"}}')

@@ -1,6 +1,9 @@
 """find_message() with many matches and many consumers."""
 
+import pytest
 
+
+@pytest.mark.long_only
 def test_memory_does_not_grow_with_matches_times_consumers(db, long_run):
     count = 10_000 if long_run else 2_000
     db.sql("""BEGIN;

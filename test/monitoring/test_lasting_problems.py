@@ -47,6 +47,7 @@ def detail(db, check):
     return db.value('SELECT detail FROM acemq.doctor() WHERE "check" = %s', (check,))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("exchange", ["amq.topic", pytest.param("missing", marks=long)])
 def test_a_message_circles_on_the_ladder(clocked, exchange):
     db = clocked

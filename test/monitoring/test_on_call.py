@@ -64,6 +64,7 @@ def test_the_queues_of_256_consumers(db):
     assert len(queue_metric(db)) == 768
 
 
+@pytest.mark.long_only
 def test_the_doctor_reports_a_backlog_that_does_not_shrink(broker):
     now = 0
 
@@ -102,6 +103,7 @@ def test_the_doctor_reports_a_backlog_that_does_not_shrink(broker):
         assert problem_after(20, 0) is None
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("the plain SQL install has no stream readers")
 def test_the_doctor_reports_a_stream_reader_that_stays_paused(broker):
     with clocked_database(broker) as db:

@@ -60,6 +60,7 @@ def test_files_are_sound():
             assert "acemq.doctor()" in text or rule["alert"] == "AcemqNotWatched", f"{rule['alert']} does not say what to do"
 
 
+@pytest.mark.long_only
 def test_alerts_on_queues_fire_and_clear():
     """The rules as shipped, with their real durations."""
     checked = subprocess.run(["promtool", "test", "rules", os.path.join(HERE, "queue_alerts.yaml")], check=False,
@@ -149,6 +150,7 @@ def test_every_query_of_the_dashboard_has_data(shop, prometheus):
             await_until(lambda query=query: prometheus.query(query), 20, f"data for {query}")
 
 
+@pytest.mark.long_only
 def test_old_message(shop, prometheus):
     prometheus.await_quiet()
     shop.sql("SELECT acemq.relay_pause()")
@@ -161,6 +163,7 @@ def test_old_message(shop, prometheus):
     prometheus.await_quiet()
 
 
+@pytest.mark.long_only
 def test_held_lane_and_retired_message(shop, prometheus):
     shop.sql("SELECT acemq.outbox_add('orders', 'no queue', '1', message_id => 'bad')")
     prometheus.await_firing("AcemqLaneHeld")
@@ -212,6 +215,7 @@ def test_alerts_of_the_receiving_side(shop, prometheus):
     prometheus.await_quiet("AcemqMessagesSetAside", "AcemqDeadLettersWaiting", *alerts)
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("the plain SQL install has no sagas")
 def test_alerts_of_sagas(shop, prometheus):
     shop.sql("INSERT INTO broken VALUES (true)")

@@ -70,6 +70,7 @@ def test_every_delivery_has_one_outcome(db):
     assert metric(db, "messages.dead.lettered.total", outcome="dead_lettered") == 2
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("the plain SQL install has no sagas, request() or replay()")
 def test_patterns_and_their_problems(db):
     use_every_pattern(db)

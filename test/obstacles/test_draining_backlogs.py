@@ -66,6 +66,7 @@ def imports():
         yield pytest.param(length, layout, marks=[] if in_gate else [pytest.mark.long_only])
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("length, layout", list(imports()))
 @pytest.mark.sampled
 def test_mails_pass_an_import_that_is_already_there(plain, length, layout):
@@ -110,6 +111,7 @@ def undisturbed():
         yield db
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("is_scheduled", [False, pytest.param(True, marks=pytest.mark.long_only)])
 def test_live_traffic_does_not_make_a_drain_search_at_full_pace(undisturbed, is_scheduled):
     drain = Drain(undisturbed)

@@ -77,6 +77,7 @@ def cases():
             yield pytest.param(install, relays, seed, marks=[] if in_gate else [pytest.mark.long_only])
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("install, relays, seed", list(cases()), indirect=["install"])
 @pytest.mark.sampled
 def test_healthy_messages_pass_any_backlog(site, relays, seed, monkeypatch):

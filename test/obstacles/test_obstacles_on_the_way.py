@@ -6,6 +6,7 @@ from flows import try_obstacle
 from obstacles import cases
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("obstacle", cases("outbox"))
 def test_outbox(db, obstacle, long_run):

@@ -54,6 +54,7 @@ def pass_time(db, claims, heartbeats=4):
     return min(pages)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("is_scheduled", [False, True], ids=["immediate", "scheduled"])
 @pytest.mark.parametrize("left", LEFT)
 def test_no_call_reads_more_with_each_message_that_was_sent(db, left, is_scheduled):

@@ -40,6 +40,7 @@ def declare_and_send(site, queue):
     site.sql(SWEEP)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("limit, scheduler", [(2, "off"), (1, "on"), pytest.param(2, "on", marks=long)])
 def test_a_connection_limit_stops_no_declaration_and_no_message(site, limit, scheduler):
     """RabbitMQ 3 answers the first declaration by closing the connection."""

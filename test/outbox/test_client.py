@@ -153,6 +153,7 @@ def declare_ladder(client):
         assert client("bind", TOPOLOGY, queue, "acemq.schedule", queue) == "done"
 
 
+@pytest.mark.long_only
 def test_what_we_declare_is_what_others_declare(client):
     declare_ladder(client)
     arguments = {"x-message-ttl": 1000, "x-dead-letter-exchange": "acemq.schedule",

@@ -183,6 +183,7 @@ def test_blocked(db, queue, broker):
     assert "nowhere" not in detail
 
 
+@pytest.mark.long_only
 def test_unreachable(db, queue, broker):
     fail_one(db)
     broker.stop_app()
@@ -315,6 +316,7 @@ def test_right_after_create_extension(cluster):
         assert [detail for detail in seen if "2000-01-01" in detail or "acemq.scheduler is off" in detail] == []
 
 
+@pytest.mark.long_only
 @of_the_worker
 def test_the_limit_of_databases():
     with Cluster({"acemq.max_databases": 1}) as cluster, cluster.database("first") as first:

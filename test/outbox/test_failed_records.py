@@ -306,6 +306,7 @@ def test_a_cancel_that_is_rolled_back_frees_nothing(patient):
     assert ids(patient.vhost.drain(queue, 1, timeout=20)) == [behind]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("end", ["commit", "rollback"])
 @pytest.mark.parametrize("poll", ["100ms", "60s"])
 def test_a_locked_message_is_not_overtaken(db, end, poll):

@@ -44,6 +44,7 @@ def hold(db, **options):
     return held
 
 
+@pytest.mark.long_only
 def test_a_key_waits_for_its_binding(shop):
     hold(shop)
     await_until(lambda: shop.value("SELECT value > 0 FROM acemq.metrics WHERE name = 'acemq.outbox.held.age'"), WAIT)
@@ -67,6 +68,7 @@ def test_the_doctors_recipe_covers_one_unread_routing_key(shop):
     await_until(lambda: shop.value("SELECT max(attempts) > 3 FROM acemq.outbox"), WAIT)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("options", [{}, {"message_id": "m"}], ids=["generated id", "given id"])
 def test_discarding_the_failed_message_frees_its_key(shop, options):
     held = hold(shop, **options)

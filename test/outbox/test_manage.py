@@ -357,6 +357,7 @@ def test_a_lease_that_ran_out_bars_the_cancel_until_the_relay_has_tried(db, queu
     assert db.status()["pending"] == 0
 
 
+@pytest.mark.long_only
 def test_cancel_and_relay_agree(db, queue, long_run):
     """Whatever the interleaving: a message is cancelled or sent, never both, never neither."""
     rounds = 20_000 if long_run else 2_000

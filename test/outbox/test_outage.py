@@ -114,6 +114,7 @@ def test_connection_closed_by_the_broker(db, broker, queue):
     ledger.check(collector.ids, duplicates=10 * 1000)
 
 
+@pytest.mark.long_only
 def test_frozen_broker(db, broker, queue):
     """A broker that holds the connection and says nothing: no attempt, no open transaction; it goes on when thawed."""
     db.configure(confirm_timeout="2s")

@@ -24,6 +24,7 @@ def await_last_error(site, text):
     await_until(lambda: text in (site.status()["last_error"] or "") and text in site.logged(), 60, site.status, 0.2)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("key, lock", [
     pytest.param("NULL", "SELECT FROM acemq.outbox FOR UPDATE", id="locked rows"),
     pytest.param("'k'", "SELECT acemq.outbox_cancel('m1')", id="cancelled first row", marks=pytest.mark.long_only)])

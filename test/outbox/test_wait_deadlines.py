@@ -35,6 +35,7 @@ def with_a_growing_outbox(db, function):
         yield error_of(db.sql, f"SELECT acemq.{function}('1 ms')").pgcode
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("function", ["outbox_sweep", "topology_wait"])
 def test_a_missing_relay_is_reported_whenever_the_timeout_ends(db, function):
     db.configure(relay="off")

@@ -37,6 +37,7 @@ def test_an_immediate_stop_loses_nothing(broker, batch_size):
         assert sorted(numbers(db)) == list(range(3001))
 
 
+@pytest.mark.long_only
 def test_a_clean_stop_acknowledges_what_has_taken_effect(broker):
     """The keys may expire while the server is off, so this consumer has none.  acemq-relay is stopped first."""
     with own_server(broker) as db:
@@ -55,6 +56,7 @@ def test_a_clean_stop_acknowledges_what_has_taken_effect(broker):
         assert sorted(numbers(db)) == list(range(4000))
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("it tests the worker's own process or settings")
 def test_a_silent_broker_does_not_hold_up_a_stop_with_running_handlers(broker):
     """G7: the worker is inside a call to the broker when its time for acknowledging ends."""
@@ -73,6 +75,7 @@ def test_a_silent_broker_does_not_hold_up_a_stop_with_running_handlers(broker):
         assert numbers(db) == [1]
 
 
+@pytest.mark.long_only
 def test_a_cumulative_acknowledgement_stops_at_an_unfinished_message(db):
     consume(db, "IF m.id = 'm5' AND NOT m.redelivered THEN RAISE 'later'; END IF;",
             ordered_by="id", idempotency_key="none", max_attempts=2, retry_delay="4 min")

@@ -43,6 +43,7 @@ def bystander(db):
     assert not db.value("SELECT bool_or(redelivered) FROM effects WHERE queue = 'other'")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("frame_max, size", [(2_000_000, 300_000), (2_000_000, 1_500_000), (8192, 20_000)])
 def test_headers_that_exceed_a_frame(db, broker, monkeypatch, frame_max, size):
     """As from an AMQP 1.0 publisher.  A copy leaves the largest out, and says so."""
@@ -158,6 +159,7 @@ def interrupt_often(db, interruption, times, **options):
     handler(db, name="handle_q")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("ordered_by", ["none", "routing_key"])
 @pytest.mark.parametrize("interruption", [pause, alter])
 def test_pauses_and_changes(db, interruption, ordered_by):
@@ -187,6 +189,7 @@ def lose_connections(db, count, times):
                 eventually(lambda: channel.basic_get("q")[0])
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_copy_replaces_a_message_whose_handler_is_busy(db):
     limited_queue(db, 3)

@@ -107,6 +107,7 @@ def test_which_definitions_stop_by_default(db):
     assert on_error("consumer_alter", max_attempts=2) == "stop"
 
 
+@pytest.mark.long_only
 def test_a_single_active_consumer_hands_over_in_order(db):
     db.vhost.declare("q", x_queue_type="quorum", x_single_active_consumer=True)
     function = handler(db, "PERFORM pg_sleep(0.005);")
@@ -154,6 +155,7 @@ def test_a_key_that_cannot_be_read_at_once(db):
     assert_keys_ascend(await_numbers(db, 200), 200, 2)
 
 
+@pytest.mark.long_only
 def test_random_work_on_a_small_pool(db, long_run):
     """Any mix of sizes, failures and changes of options gives each effect once and in order, with no dedupe key."""
     rng = random.Random(7)

@@ -41,6 +41,7 @@ def reload_settings(db):
         db.cluster.configure(**{"acemq.heartbeat": None})
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("end", [
     restart, *(pytest.param(end, marks=pytest.mark.long_only) for end in (pause, pause_database, redefine)),
     pytest.param(reload_settings,

@@ -26,6 +26,7 @@ def test_a_message_that_ends_its_process(db):
     await_consumer(db, acked=100, parked=1, in_flight=0)
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("acemq-relay cannot tell a crash from an outage, so it blames no message")
 def test_a_message_that_ends_the_server(broker):
     """Its process is killed as by the OOM killer, each time beside the same innocent message."""

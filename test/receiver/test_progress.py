@@ -20,6 +20,7 @@ def define_batches(db, code, **options):
     call(db, "consumer_define", "q", "q", "many", json.dumps(options))
 
 
+@pytest.mark.long_only
 def test_batches_that_deadlock_shrink_and_are_reported(db):
     db.sql("CREATE TABLE counters (id int PRIMARY KEY, n int); INSERT INTO counters SELECT generate_series(0, 49), 0")
     draw, mark = random.Random(1), db.cluster.log_mark()
@@ -114,6 +115,7 @@ def consumer_timeout(broker, milliseconds):
             broker.eval(f"application:set_env(rabbit, {name}, {value})")
 
 
+@pytest.mark.long_only
 def test_repeats_end_although_the_broker_takes_the_message_back(db, broker):
     with consumer_timeout(broker, 2000):
         db.vhost.declare("q", x_queue_type="quorum")

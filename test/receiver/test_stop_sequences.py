@@ -141,6 +141,7 @@ class Ledger:
             (n,) for n in sorted(self.skipped)]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in range(1, 12))])
 def test_each_entry_takes_effect_once_and_in_order(db, seed):
     ledger = Ledger(db, seed, stops=5 if seed else 3)

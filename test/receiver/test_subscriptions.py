@@ -128,6 +128,7 @@ def test_counters_outlive_the_worker_but_not_the_consumer(db):
     await_consumer(db, state="consuming", acked=0, duplicates=0)
 
 
+@pytest.mark.long_only
 def test_the_brokers_acknowledgement_timeout(db, broker):
     """The broker closes the channel or, from 4.3 on, cancels the consumer."""
     saved = {name: broker.eval(f"application:get_env(rabbit, {name}, 60000)")
@@ -148,6 +149,7 @@ def test_the_brokers_acknowledgement_timeout(db, broker):
     assert_clean(db)
 
 
+@pytest.mark.long_only
 def test_worker_restarts_lose_no_message(db, long_run):
     """None is blamed for the restarts, or reaches the delivery limit of RabbitMQ 4."""
     call(db, "declare_queue", "q")
@@ -180,6 +182,7 @@ def test_a_broker_restart(db, broker):
     assert await_numbers(db, 1) == [1]
 
 
+@pytest.mark.long_only
 def test_a_queue_that_hangs(db, broker):
     set_for_database(db, "acemq.io_timeout", "3s")
     db.vhost.declare("hung")

@@ -149,6 +149,7 @@ def by_key(numbers):
 ORDERS = pytest.mark.parametrize("new_first", [True, long_only(False)], ids=["program first", "schema first"])
 
 
+@pytest.mark.long_only
 @pytest.mark.timeout(600)
 @ORDERS
 def test_an_upgrade_under_traffic_loses_no_message_and_no_attempt(db, old_program, new_first):
@@ -216,6 +217,7 @@ def test_a_relay_that_is_too_old_leaves_its_consumers_to_a_new_one(db, old_progr
             await_consumer(db, acked=6, dead_lettered=0)
 
 
+@pytest.mark.long_only
 def test_the_schema_serves_the_numbers_from_the_programs_to_its_own(db, install):
     db.upgrade()
     major, minor, _ = map(int, this_version().split("."))

@@ -34,6 +34,7 @@ def test_the_update_keeps_the_column(old):
     assert old.sql(STORED) == [("order", "complete", None, None)]
 
 
+@pytest.mark.long_only
 def test_an_old_dump_is_restored_as_the_manual_says(old, own_cluster, tmp_path):
     page = (TOP / "CHANGELOG.md").read_text()
     before, after = re.findall(r'^psql -c "(ALTER TABLE archive .*)"', page, re.M)

@@ -11,7 +11,7 @@ import re
 import pytest
 
 from catalog import differences, facts
-from history import PREVIOUS, released_versions, this_version
+from history import PREVIOUS, previous_in_gate, released_versions, this_version
 from upgrades import offer
 
 pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the extension's dumps")
@@ -19,6 +19,7 @@ pytestmark = pytest.mark.extension_only("it tests ALTER EXTENSION UPDATE or the 
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.join(HERE, "../..")
 MADE_UP = "9999.0.0"
+RELEASES = released_versions()
 
 ADDITIONS = """
 CREATE FUNCTION acemq.made_up(number integer DEFAULT 1) RETURNS integer LANGUAGE sql IMMUTABLE PARALLEL SAFE AS 'SELECT number';
@@ -90,6 +91,11 @@ def installation(server):
 
 
 @pytest.fixture(scope="module")
+def fresh(installation):
+    return installation.facts(this_version())
+
+
+@pytest.fixture(scope="module")
 def made_up(installation):
     """A next version, and the facts of a fresh installation of it."""
     installation.script(MADE_UP, installation.read(this_version()) + ADDITIONS)
@@ -121,10 +127,12 @@ def test_every_release_is_kept():
     assert versions[1] == PREVIOUS and set(versions[1:]) <= set(released_versions())
 
 
-def test_from_every_release(installation):
-    """There is a way from each, and it ends where a fresh installation begins."""
-    fresh = installation.facts(this_version())
+@pytest.mark.parametrize("version", [RELEASES[0], *previous_in_gate(RELEASES[1:])])
+def test_from_every_release(installation, fresh, version):
+    """There is a way from each, and it ends where a fresh installation begins.
+
+    The oldest release is in the gate too, because its update runs every migration.
+    """
     assert ("extension", "acemq", this_version()) in {fact[:3] for fact in fresh}
-    for version in released_versions():
-        offer(installation.server, version)
-        assert differences(fresh, installation.facts(version, this_version())) == [], f"from {version}"
+    offer(installation.server, version)
+    assert differences(fresh, installation.facts(version, this_version())) == []

@@ -236,6 +236,7 @@ def test_the_extension(own_cluster, broker, stage):
         check(db, BOTH_INSTALLS + EXTENSION_ONLY)
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("only the extension has a library")
 def test_adding_before_the_update(server, broker):
     """The application goes on between the restart and ALTER EXTENSION, and its session outlives the update."""

@@ -126,6 +126,7 @@ def test_roles_get_the_new_functions_of_their_sets(old):
     assert as_role(old, "had_producer", "SELECT acemq.outbox_add_bytes('e', 'k', 'x', message_id => 'b')") == [("b",)]
 
 
+@pytest.mark.long_only
 def test_grants_are_dumped_after_the_update(updated, tmp_path):
     """pg_dump leaves out privileges that it takes for the extension's own: those set in an update script."""
     client(updated, "pg_dump", "-f", tmp_path / "dump.sql")

@@ -43,6 +43,7 @@ def check_whole_sets(db, connection, statement):
         assert set(db.sql(GRANTS, (f"earlier_{access}",))) >= set(db.sql(GRANTS, (f"later_{access}",))), access
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("release", [RELEASES[0], *previous_in_gate(RELEASES[1:])])
 def test_a_role_with_a_set_gets_its_new_members(own_cluster, install, release):

@@ -52,6 +52,7 @@ def test_a_reader_of_several_views(upgrade):
     assert db.sql("SELECT relname FROM pg_class WHERE reloptions::text ~ 'security_invoker'") == []
 
 
+@pytest.mark.long_only
 @upgrades
 def test_the_lock_timeout_ends_the_wait(upgrade):
     db, connection, statement = upgrade
@@ -131,6 +132,7 @@ def busy(db, transactions, seconds):
         worker.result()
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("install, release, transactions, seconds", [
     long_only("plain", "0.5.0", [("add", "add")] * 2, 1),
     long_only("extension", "0.5.0", [("runs", "add"), ("letters", "add")], 1),
@@ -148,6 +150,7 @@ def test_overlapping_transactions(own_cluster, install, release, transactions, s
             fetch(connection, "SET lock_timeout = '60 s';" + statement)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("install, release, work", [
     ("extension", PREVIOUS, STATEMENTS["add"]),
     ("plain", PREVIOUS, STATEMENTS["add"]),

@@ -142,6 +142,7 @@ def test_a_dead_letter_and_a_move_go_on(shop, broker):
         check_returns(shop)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("release", ["0.5.0"])
 def test_a_part_of_a_set_keeps_working(old):
     """In 0.5.0, managing a consumer also took INSERT on a table that is gone."""
@@ -175,6 +176,7 @@ def test_every_table_has_a_primary_key(fresh):
     assert "outbox" in has_key and [table for table in has_key if not has_key[table]] == []
 
 
+@pytest.mark.long_only
 def test_a_failed_upgrade_changes_nothing(old):
     before = catalog(old)
     with pytest.raises(psycopg2.errors.DivisionByZero):
@@ -217,6 +219,7 @@ def test_running_it_again_repairs_functions(empty):
     assert catalog(empty) == before
 
 
+@pytest.mark.long_only
 def test_running_it_again_does_not_wait_for_the_application(fresh):
     fetch(fresh.connect(user=OWNER), "SELECT acemq.outbox_add('e', 'k', '1'), acemq.idempotency_claim('k')")
     as_role(fresh, OWNER, "SET lock_timeout = '1 ms';" + script())

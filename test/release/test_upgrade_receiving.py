@@ -91,6 +91,7 @@ def test_unfinished_work_is_finished_once(shop, broker):
     assert received(vhost, len(DUE)).keys() == DUE
 
 
+@pytest.mark.long_only
 @both_ways
 @pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("0.5.0"):]))
 def test_a_dead_letter_a_move_and_a_stalled_run_go_on(shop, broker):
@@ -162,6 +163,7 @@ def test_roles_get_the_new_functions_of_their_sets(shop):
         assert set(shop.sql(GRANTS, (f"had_{access}",))) == set(shop.sql(GRANTS, (f"gets_{access}",))), access
 
 
+@pytest.mark.long_only
 @both_ways
 @pytest.mark.parametrize("release", ["0.5.0"])
 def test_roles_manage_consumers_and_sagas_as_before(shop):

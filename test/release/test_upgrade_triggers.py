@@ -16,6 +16,7 @@ TABLE = """
     CREATE TRIGGER publish AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION acemq.outbox_trigger('x', '', 'only: id')"""
 
 
+@pytest.mark.long_only
 def test_writers_go_on(own_cluster, install):
     with upgrading(own_cluster, install, "2.0.0") as (db, session, upgrade), \
             role(db, "producer") as producer, role(db) as by_hand:

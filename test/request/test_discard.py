@@ -30,6 +30,7 @@ def numbers_once_back(db, wanted):
     return await_until(all_back, WAIT, "the messages that were not selected are back", 0.1)
 
 
+@pytest.mark.long_only
 def test_discard_removes_returns_and_logs_what_is_selected(db):
     dead_letters(db, 1300)
     assert discard(db, ids=["m7", "nowhere", "m3", "m7"], dry_run=True) == [3, 7]
@@ -49,6 +50,7 @@ def test_discard_removes_returns_and_logs_what_is_selected(db):
     assert len(discard(db, filter=where(db, "true"))) == 648 and db.vhost.count("q.dlq") == 0
 
 
+@pytest.mark.long_only
 def test_bad_calls_remove_nothing(db):
     dead_letters(db, 3)
     db.vhost.declare("quorum.dlq", x_queue_type="quorum")

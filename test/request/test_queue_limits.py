@@ -131,6 +131,7 @@ def test_a_call_that_raises_a_memory_alarm_lets_go_of_its_messages(cluster):
             assert discard(db, ids=["m100"], max_messages=1) == [100]
 
 
+@pytest.mark.long_only
 def test_a_call_right_after_a_cancelled_one_waits_for_its_messages(db):
     fill(db, 6000)
     sessions = [db.connect(autocommit=True) for _ in range(2)]

@@ -35,6 +35,7 @@ def test_a_classic_queue_is_recognized_whatever_its_arguments(db):
     assert numbers(db, "q.dlq") == [1]
 
 
+@pytest.mark.long_only
 def test_a_quorum_queue_is_only_read_to_be_emptied(db):
     dead_letters(db, 1200, x_queue_type="quorum", x_delivery_limit=0, x_max_length=5000)
     fails("42809", numbers, db, "q.dlq")
@@ -46,6 +47,7 @@ def test_a_quorum_queue_is_only_read_to_be_emptied(db):
     assert "x-delivery-count" not in db.vhost.get("q").headers
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("kind", ["classic", "quorum"])
 def test_the_requests_of_sagas_stay_among_many(db, kind):
     db.vhost.declare("q")
@@ -61,6 +63,7 @@ def test_the_requests_of_sagas_stay_among_many(db, kind):
     assert numbers(db, "q") == [n for n in range(2400) if n % 4 > 1]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("count", [24, 3600])
 def test_replay_001_what_the_filter_declines_is_ready_on_return(db, count):
     dead_letters(db, count)

@@ -60,6 +60,7 @@ def test_concurrent_management_strands_no_run(cluster, level):
             assert db.sql("SELECT name, version FROM acemq.saga_run EXCEPT SELECT name, version FROM acemq.saga") == []
 
 
+@pytest.mark.long_only
 def test_lost_orders_and_timeouts_are_sent_again(db):
     define(db, remote(db, "a", timeout="3 s"))
     call(db, "consumer_pause", "saga:s")

@@ -61,6 +61,7 @@ def test_a_new_column_that_the_last_step_does_not_fill(db):
     await_clean_doctor(db)
 
 
+@pytest.mark.long_only
 def test_only_a_run_that_gets_past_the_step_ends_the_count(app):
     def run(count, **data):
         for n in range(count):

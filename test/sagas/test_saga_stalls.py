@@ -42,6 +42,7 @@ def stalled_metric(db):
     return db.value("SELECT value FROM acemq.metrics WHERE name = 'acemq.saga.stalled'")
 
 
+@pytest.mark.long_only
 def test_a_missing_grant_compensates_no_order(db):
     db.sql("CREATE TABLE orders ()")
     with role(db, "consumer") as name:

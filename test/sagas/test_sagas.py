@@ -128,6 +128,7 @@ def test_a_remote_step_in_doubt_is_compensated_too(db):
     await_until(lambda: db.vhost.count("b") == 0, WAIT, "the request has expired")
 
 
+@pytest.mark.long_only
 def test_a_request_is_repeated_with_its_id_only_after_a_timeout(db):
     db.sql(f"ALTER DATABASE {db.name} SET acemq.outbox_retention = '1h'")
     db.restart_worker(WAIT)
@@ -216,6 +217,7 @@ def test_one_key_gives_one_run(db):
     assert n % 2 == 1 and journals(db) == {n: "a"} and db.value("SELECT count(*) FROM acemq.sagas") == 1
 
 
+@pytest.mark.long_only
 def test_a_run_keeps_the_definition_it_began_with(db):
     define(db, local(db, "a"), local(db, "b"), remote(db, "c"))
     db.sql("SELECT acemq.saga_start('s', jsonb_build_object('n', n)) FROM generate_series(0, 99) n")
@@ -240,6 +242,7 @@ def test_two_databases_on_one_virtual_host_do_not_mix(db, cluster, relay_setting
             assert journals(database) == dict.fromkeys(range(20), step)
 
 
+@pytest.mark.long_only
 def test_a_restored_copy_continues_its_runs_beside_the_original(db, relay_settings):
     define(db, local(db, "a"), remote(db, "b"), local(db, "c"))
     start(db)

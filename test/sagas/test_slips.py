@@ -224,6 +224,7 @@ def test_any_damaged_slip_is_followed_or_dead_lettered(db, long_run):
     await_clean_doctor(db, except_for=["consumers"])  # its last messages may all have been set aside
 
 
+@pytest.mark.long_only
 def test_a_pipeline_and_its_unsent_run_are_restored(db, broker, relay_settings):
     pipeline(db)
     db.sql("SELECT acemq.relay_pause(), acemq.pipeline_start('p', '1')")

@@ -169,6 +169,7 @@ def test_an_outage_in_unknown_words_makes_no_dead_letter(scene):
     assert scene.dead_letters(0) == [] and len(scene.engine.written) == 41
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("cause", ["item", "request"])
 def test_documents_that_wait_hold_up_no_other(scene, tmp_path, cause):
     """The next retry is an hour away, so a change that had to wait for it would never be written."""
@@ -342,6 +343,7 @@ def test_the_address_of_the_broker_may_have_options(scene):
     assert program.process.wait(60) == 1 and "no queue 'products-1' in vhost '/'" in program.logged()
 
 
+@pytest.mark.long_only
 def test_a_wrong_setting_is_named_without_its_secret(scene):
     engine, broker = scene.engine.address, f"127.0.0.1:{scene.vhost.broker.port}"
     right = {"SEARCH_URL": f"http://{engine}/products-1",
@@ -376,6 +378,7 @@ CERTIFICATES = """
     sign unknown-authority IP:127.0.0.1 unknown"""
 
 
+@pytest.mark.long_only
 def test_it_checks_the_certificates_of_the_engine_and_the_broker(scene, tmp_path):
     pins.shell(CERTIFICATES, tmp_path, {})
     trust = {"SSL_CERT_FILE": f"{tmp_path}/known.pem"}

@@ -213,6 +213,7 @@ def test_an_index_that_adds_a_message(given_away, queue):
 STORES = {"idempotency": "message_id", "schema_registry": "subject", "claim_check": "key"}
 
 
+@pytest.mark.long_only
 def test_the_stores_run_it_as_the_owner_too(given_away):
     """Triggers, checks, defaults and indexes on the transferred tables, a superuser who calls every function, and every purge."""
     db = given_away

@@ -112,6 +112,7 @@ def run(session, work, before, statement):
         session.rollback()
 
 
+@pytest.mark.long_only
 @pytest.mark.usefixtures("collated")
 def test_every_function_does_the_same_with_each_collation(db, slow_steps):
     db.configure(relay="off", outbox_retention="1d")

@@ -158,6 +158,7 @@ def test_a_replaced_stream_is_reported(db, length):
     assert await_numbers(db, length) == list(range(length))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("stream_offset", ["first", "last", "next", "0", "3", "2020-01-01"])
 def test_a_reader_of_an_empty_stream_misses_nothing_while_it_is_away(db, stream_offset):
     declare(db)
@@ -238,6 +239,7 @@ def test_bad_arguments(db):
     assert db.sql("SELECT 1 FROM acemq.consumer_position") == []
 
 
+@pytest.mark.long_only
 def test_each_effect_once_across_crashes(broker, long_run):
     count, crashes = (100_000, 20) if long_run else (10_000, 4)
     step = count // (crashes + 1)

@@ -74,6 +74,7 @@ def test_scheduled_messages_retries_and_dead_letters_arrive_when_they_are_due(ap
     assert (reached(app, "q", "attempt"), reached(app, "q.dlq")) == ([1, 2], ["bad"])
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed", range(3))
 def test_messages_are_listed_in_the_order_of_their_arrival(app, seed):
     """Each goes to a queue with a SQL consumer, or to one without, or to both.  The queue "all" gets every one."""

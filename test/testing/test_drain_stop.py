@@ -69,6 +69,7 @@ def test_stop_after_counts_across_drains(app):
     assert drain(app) == [("acked", None)]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed", range(4))
 def test_the_order_of_a_key_survives_retries_and_stops(app, seed):
     rng = random.Random(seed)

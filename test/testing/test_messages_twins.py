@@ -9,6 +9,7 @@ from cluster import fetch
 from twin_calls import SIGNATURES, VALUES, outcome, random_call, random_json
 
 
+@pytest.mark.long_only
 @pytest.mark.compares_installs
 def test_the_messages_are_those_of_the_extension(both):  # noqa: F811
     extension, plain = both

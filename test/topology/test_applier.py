@@ -54,6 +54,7 @@ def test_undeclaring_the_refused_binding_frees_the_unbind(site):
     await_until(lambda: not bindings(site), 60)
 
 
+@pytest.mark.long_only
 def test_an_unbind_waits_for_a_binding_that_gets_no_answer(site):
     site.sql(OLD)
     site.start(io_timeout="1s")

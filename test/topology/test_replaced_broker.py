@@ -116,6 +116,7 @@ def test_the_backlog_waits_for_the_second_subscriber(site, end):
     assert [site.vhost.count(queue) for queue in ("first", "second", "billing")] == [200, 200, 202]
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_sender_that_declares_nothing_waits_too(site):
     site.vhost.declare("billing")
@@ -206,6 +207,7 @@ def test_a_restart_of_the_broker_holds_nothing(site, has_witness):
     assert site.vhost.count("billing") == 200 and CHECK not in findings(site)
 
 
+@pytest.mark.long_only
 def test_the_doctor_fails_until_resume(site):
     start(site)
     assert CHECK not in findings(site)
@@ -260,6 +262,7 @@ def test_the_report_leads_to_the_repair_of_copies(site):
     assert {row["id"]: row.get("n") for row in rows} == {1: 1, 2: None, 3: 1, 4: None}
 
 
+@pytest.mark.long_only
 def test_a_relay_that_restarts_reports_it_and_keeps_the_report(site):
     start(site, "SELECT acemq.declare_queue(q, 'classic', false), acemq.declare_exchange(e)"
                 " FROM (VALUES ('billing', 'amq.topic'), ('other', 'amq.topic')) v (q, e)")
@@ -308,6 +311,7 @@ def test_a_refresh_does_not_hide_the_loss_while_the_old_connection_looks_open(si
     await_finding(site, CHECK, wait=20)
 
 
+@pytest.mark.long_only
 @pytest.mark.plain_only("it runs two instances of acemq-relay")
 def test_two_relays_report_it_once(bare_cluster, broker):
     vhost = broker.vhost()

@@ -68,6 +68,7 @@ def test_an_unbind_is_held_only_by_a_binding_that_overlaps(site):
     await_until(lambda: unbinds() == {exchange: "refused" for exchange, case in cases.items() if case[3]}, 60, unbinds)
 
 
+@pytest.mark.long_only
 def test_declaring_again_restores_a_queue_of_a_large_topology(site, long_run):
     migration = MIGRATION % (100 if long_run else 40)
     site.sql(migration)

@@ -165,6 +165,7 @@ def test_a_paused_database_declares_nothing(db):
     assert exists(db.vhost, "billing")
 
 
+@pytest.mark.long_only
 def test_a_restored_copy_declares_once_it_is_resumed(db, broker, relay_settings):
     db.sql(SHOP)
     db.sql(WAIT)

@@ -78,6 +78,7 @@ def test_a_collector_that_hangs_delays_nothing(db, collector):
     timing_sensitive(time.monotonic() - began, 7)  # the request's own timeout is 10 s
 
 
+@pytest.mark.long_only
 def test_answers_of_the_collector(db, collector):
     before = counted(db)
     collector.answers += [(503, {"Retry-After": "2"}, b""), (429, {}, b"")]

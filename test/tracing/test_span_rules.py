@@ -81,6 +81,7 @@ def test_no_two_spans_share_an_id(db, collector):
     assert len(set(ids)) == len(ids)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("encoding, name", [("LATIN1", "é"), ("EUC_JP", "日本"), ("SQL_ASCII", "é"), ("UTF8", "é日")])
 def test_the_end_of_a_pipeline_and_all_names_in_any_encoding(db, relay_settings, collector, encoding, name):
     db.cluster.sql(f"CREATE DATABASE encoded ENCODING '{encoding}' LOCALE 'C' TEMPLATE template0")
