@@ -183,7 +183,8 @@ def consume(shop):
 def duplicate_and_dead_letter(shop: Shop, handled_id: str) -> None:
     heading("6. It skips a duplicate, and a bad sale is retried and then kept as a dead letter")
     shop.run(f"""
-        SELECT acemq.outbox_add('', 'billing', '{{"id": 1, "total": 99.50}}', message_id => '{handled_id}');
+        SELECT acemq.outbox_add('', 'billing', '{{"id": 1, "total": 99.50}}',
+                                message_id => '{handled_id}', type => 'order.placed');
         SELECT acemq.outbox_add('', 'billing', '{{"id": 2, "total": -5}}', message_id => 'bad-sale');
     """)
     shop.wait_for("SELECT (duplicates, retried, dead_lettered) = (1, 2, 1) FROM acemq.consumers")
