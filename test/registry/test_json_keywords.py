@@ -203,7 +203,9 @@ def test_many_lengths_share_few_regular_expressions(session):
     check(session, schema, [{str(n): "é" * n for n in limits}, {"218": "é" * 218}],
           [{"20": "a" * 21}, {"218": "a" * 219}])
     [(regexes,)] = fetch(session, """
-        SELECT count(DISTINCT m) FROM acemq.schema_validator, regexp_matches(path::text, 'like_regex "[^"]*"', 'g') m
+        SELECT count(DISTINCT m)
+        FROM acemq.schema_validator JOIN acemq.validator_detail USING (subject, version),
+             regexp_matches(path::text, 'like_regex "[^"]*"', 'g') m
         WHERE jsonb_array_length(nodes) > 100""")
     assert 0 < regexes < 24
 
