@@ -33,6 +33,8 @@ _sessions_servers = []
 
 
 def pytest_configure(config):
+    # dev/demo shares lib/rabbit.py, and the system's pika has no other kind of blocking connection.
+    config.addinivalue_line("filterwarnings", "ignore:BlockingConnection is deprecated")
     # A termination request must run the fixtures' ends, as Ctrl-C does.
     # xdist sometimes runs a worker in another thread, which cannot set handlers.
     if threading.current_thread() is threading.main_thread():

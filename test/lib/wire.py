@@ -11,7 +11,11 @@ May depend on: pika.
 import functools
 import struct
 
+import pika.data
 import pika.spec
+
+# By default pika neither writes nor reads the deeply nested headers that a broker lets through.
+pika.data._MAX_FIELD_NESTING_DEPTH = 1000
 
 _FLAG_CONTENT_TYPE = 1 << 15
 _FLAG_CONTENT_ENCODING = 1 << 14
