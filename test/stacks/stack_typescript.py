@@ -10,7 +10,8 @@ from manual import DOCS, code_block, edited, printed_files
 from stacks import ENDPOINTS, RESET, Orm, Route, Sender, Tool
 
 PAGE = "stacks/typescript.md"
-CHECK_TYPES = "tsc --noEmit --strict --skipLibCheck --allowImportingTsExtensions --module nodenext --types node"
+CHECK_TYPES = ("tsc --ignoreConfig --noEmit --strict --skipLibCheck --allowImportingTsExtensions"
+               " --module nodenext --types node")
 PACKAGE = {"package.json": '{"type": "module"}'}
 
 DRIZZLE_SCHEMA = """
