@@ -176,12 +176,9 @@ def test_the_ids_of_a_large_parent_wait_in_the_queue(own_cluster, install, broke
                       acemq.make_message(convert_from(body, 'UTF8')::jsonb, queue => %(queue)s))) FROM key""",
                {"queue": queue})
         db.sql("DELETE FROM orders WHERE id = 1; UPDATE rates SET rate = 3 WHERE id = 2;" + ORDERS.format(-1, -1))
-        if install == "extension":  # this version's library sends nothing before the update
-            upgrade(db, install)
+        upgrade(db, install)  # this version's library and program send nothing before it
         await_empty_outbox(db)
         await_until(lambda: db.vhost.count(queue) == ROWS + 3)
-        if install == "plain":
-            upgrade(db, install)
 
         db.sql(f"SELECT acemq.consumer_resume('{CONSUMER}')")
         await_exact_copy(db, collector)
