@@ -12,6 +12,8 @@
 #include "utils/builtins.h"
 #include "utils/numeric.h"
 
+#include "base/compat.h"
+
 #define MAX_LONG_STRINGS 64
 
 struct ValidatorPath
@@ -22,11 +24,11 @@ struct ValidatorPath
 };
 
 static void
-push_key(JsonbParseState **state, const char *key)
+push_key(CompatJsonbState *state, const char *key)
 {
 	JsonbValue name = {.type = jbvString, .val.string = {.len = (int) strlen(key), .val = (char *) key}};
 
-	pushJsonbValue(state, WJB_KEY, &name);
+	(void) compat_jsonb_push(state, WJB_KEY, &name);
 }
 
 /* In SQL_ASCII a text has one character for each byte, but a payload is still UTF-8. */
@@ -44,27 +46,27 @@ count_characters(const JsonbValue *string)
 static Jsonb *
 variables(const List *long_strings)
 {
-	JsonbParseState *state = NULL;
+	CompatJsonbState state = {0};
 	ListCell *cell;
 
-	pushJsonbValue(&state, WJB_BEGIN_OBJECT, NULL);
+	(void) compat_jsonb_push(&state, WJB_BEGIN_OBJECT, NULL);
 	push_key(&state, "doubt");
-	pushJsonbValue(&state, WJB_VALUE, &(JsonbValue){.type = jbvBool, .val.boolean = false});
+	(void) compat_jsonb_push(&state, WJB_VALUE, &(JsonbValue){.type = jbvBool, .val.boolean = false});
 	push_key(&state, "long");
-	pushJsonbValue(&state, WJB_BEGIN_ARRAY, NULL);
+	(void) compat_jsonb_push(&state, WJB_BEGIN_ARRAY, NULL);
 	foreach (cell, long_strings)
 	{
 		JsonbValue length = {.type = jbvNumeric, .val.numeric = int64_to_numeric(count_characters(lfirst(cell)))};
 
-		pushJsonbValue(&state, WJB_BEGIN_OBJECT, NULL);
+		(void) compat_jsonb_push(&state, WJB_BEGIN_OBJECT, NULL);
 		push_key(&state, "text");
-		pushJsonbValue(&state, WJB_VALUE, lfirst(cell));
+		(void) compat_jsonb_push(&state, WJB_VALUE, lfirst(cell));
 		push_key(&state, "length");
-		pushJsonbValue(&state, WJB_VALUE, &length);
-		pushJsonbValue(&state, WJB_END_OBJECT, NULL);
+		(void) compat_jsonb_push(&state, WJB_VALUE, &length);
+		(void) compat_jsonb_push(&state, WJB_END_OBJECT, NULL);
 	}
-	pushJsonbValue(&state, WJB_END_ARRAY, NULL);
-	return JsonbValueToJsonb(pushJsonbValue(&state, WJB_END_OBJECT, NULL));
+	(void) compat_jsonb_push(&state, WJB_END_ARRAY, NULL);
+	return JsonbValueToJsonb(compat_jsonb_push(&state, WJB_END_OBJECT, NULL));
 }
 
 /* As acemq._json_long_strings(). */
