@@ -114,3 +114,8 @@ install_missing() {
 	}
 	restore_system
 }
+
+# Prints the program that installs from conda-forge, or nothing if the machine has none.
+conda_program() {
+	command -v micromamba mamba conda | head -n 1 || :
+}

@@ -33,7 +33,7 @@ prepare_conda() {
 	# Some tests run a copy of the server.  It finds its own files only if the prefix has the length that it was built with.
 	conda_prefix=$chroot_dir/$(printf '%0*d' "$((254 - ${#chroot_dir}))" 0)
 	[ ! -e "$chroot_dir/acemq-is-whole" ] || return 0
-	conda=$(command -v micromamba mamba conda | head -n 1 || :)
+	conda=$(conda_program)
 	[ -n "$conda" ] || die "--on $1 takes PostgreSQL from conda-forge: install micromamba, or set PG_CONFIG and leave out --on"
 	say "Installing PostgreSQL $1 from conda-forge"
 	rm -rf --one-file-system "$chroot_dir"

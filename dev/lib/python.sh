@@ -1,7 +1,7 @@
 # The Python of the tests and linters: the version in .python-version, with the libraries of test/requirements.txt.
 # It is set up once, in the cache that test/lib/pins.py uses too.
 #
-# Needs common.sh.
+# Needs common.sh, packages.sh.
 # shellcheck shell=bash
 
 python_version=$(<"$top/.python-version")
@@ -20,7 +20,7 @@ create_python_from_venv() {
 # The gate needs Node.js too, and a chroot has no other way to get a current one.
 create_python_from_conda() {
 	local conda
-	conda=$(command -v micromamba mamba conda | head -n 1 || :)
+	conda=$(conda_program)
 	[ -n "$conda" ] || die "this run takes Python $python_version from conda-forge: install micromamba"
 	"$conda" create -q -y -p "$1" --override-channels -c conda-forge "python=$python_version" pip nodejs=26
 }
