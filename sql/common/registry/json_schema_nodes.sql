@@ -12,15 +12,21 @@
 -- Such a schema has no meaning, and checking it would never end.
 CREATE OR REPLACE FUNCTION acemq._json_refuse_circles(parts jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
+    edges    jsonb;
     circular text;
 BEGIN
     WITH RECURSIVE in_place (origin, part) AS (
         SELECT * FROM jsonb_each(parts)
         UNION ALL
         SELECT origin, child FROM in_place, acemq._json_children(part)
-        WHERE acemq._json_keyword_fact(keyword, 'kind') = 'in place'),
-    uses (origin, target) AS MATERIALIZED (
-        SELECT DISTINCT origin, part ->> '$use' FROM in_place WHERE jsonb_exists(part, '$use')),
+        WHERE acemq._json_keyword_fact(keyword, 'kind') = 'in place')
+    SELECT jsonb_agg(DISTINCT jsonb_build_object('origin', origin, 'target', part ->> '$use'))
+    INTO edges FROM in_place WHERE jsonb_exists(part, '$use');
+
+    -- A statement of its own, because PostgreSQL 19 allocates a recursive UNION's hash table for
+    -- the estimated rows, and the estimate above would make that gigabytes.
+    WITH RECURSIVE uses AS MATERIALIZED (
+        SELECT * FROM jsonb_to_recordset(edges) AS edge (origin text, target text)),
     reached (origin, target) AS (
         TABLE uses UNION SELECT r.origin, u.target FROM reached r JOIN uses u ON u.origin = r.target)
     SELECT min(origin) INTO circular FROM reached WHERE origin = target;
