@@ -130,6 +130,16 @@ $$;
 COMMENT ON FUNCTION acemq._json_children IS
     'internal: the parts within a part, or the numbers of the nodes within a node';
 
+-- This is for a recursive UNION, whose hash table is allocated for the estimated rows.  The planner
+-- expects 40,000 from _json_children(), and ten from an array.
+CREATE OR REPLACE FUNCTION acemq._json_child_array(part jsonb) RETURNS jsonb[]
+    LANGUAGE plpgsql IMMUTABLE
+AS $$
+BEGIN
+    RETURN ARRAY(SELECT child FROM acemq._json_children(part));
+END $$;
+COMMENT ON FUNCTION acemq._json_child_array IS 'internal: the children of a part or node, as an array';
+
 CREATE OR REPLACE FUNCTION acemq._json_holds_names(keyword text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
     SELECT acemq._json_keyword_fact(keyword, 'value') IN ('named schemas', 'named names', 'named either')
 $$;

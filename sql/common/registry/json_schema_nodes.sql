@@ -111,8 +111,8 @@ CREATE OR REPLACE FUNCTION acemq._json_weakened(nodes jsonb) RETURNS jsonb LANGU
 DECLARE
     doubtful constant jsonb := (
         WITH RECURSIVE edges AS MATERIALIZED (
-            SELECT name::integer AS parent, c.child::integer
-            FROM acemq._json_contents(nodes), LATERAL (SELECT child FROM acemq._json_children(member)) c),
+            SELECT name::integer AS parent, child::integer
+            FROM acemq._json_contents(nodes), unnest(acemq._json_child_array(member)) child),
         doubtful (number) AS (
             SELECT name::integer FROM acemq._json_contents(nodes) WHERE jsonb_exists(member, '$unknown')
             UNION SELECT parent FROM edges JOIN doubtful ON child = number)
@@ -159,7 +159,8 @@ BEGIN
     WITH RECURSIVE found (part) AS (
         SELECT root::text
         UNION
-        SELECT acemq._json_followed(parts, child)::text FROM found, acemq._json_children(part::jsonb)),
+        SELECT acemq._json_followed(parts, child)::text
+        FROM found, unnest(acemq._json_child_array(part::jsonb)) child),
     numbered AS (
         SELECT part, row_number() OVER (ORDER BY part <> root::text, part COLLATE "C") - 1 AS number
         FROM found)

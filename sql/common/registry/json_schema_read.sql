@@ -180,8 +180,9 @@ END $$;
 COMMENT ON FUNCTION acemq._json_reference IS 'internal: the part for a reference';
 
 -- A branch also has the formats of what it refers to, and of the schemas in its "allOf".
+-- The setting lowers the estimate, for which the hash table of the recursion is allocated.
 CREATE OR REPLACE FUNCTION acemq._json_has_loose_branch(file jsonb, union_at text) RETURNS boolean
-    LANGUAGE plpgsql
+    LANGUAGE plpgsql SET recursive_worktable_factor = 0.001
 AS $$
 BEGIN
     RETURN EXISTS (
@@ -311,7 +312,8 @@ END $$;
 COMMENT ON FUNCTION acemq._json_part IS 'internal: a JSON schema as a part; raises AQ009 if it is invalid';
 
 -- A property or a constant may be named "$use" too, but only a part has a place there.
-CREATE OR REPLACE FUNCTION acemq._json_uses(part jsonb) RETURNS SETOF text LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION acemq._json_uses(part jsonb) RETURNS SETOF text LANGUAGE plpgsql ROWS 10
+AS $$
 BEGIN
     RETURN QUERY
     WITH RECURSIVE inner_parts (s) AS (

@@ -68,8 +68,15 @@ COMMENT ON FUNCTION acemq._bindings_overlap IS 'internal: whether one message co
 -- It goes from each declaration upstream, through bindings between exchanges and through alternate exchanges.  A message
 -- keeps its routing key on the way, so the first pattern that restricts the key stays.  A message can therefore wait
 -- although an earlier exchange would not have passed it on.  One with the header CC or BCC could take any binding.
+--
+-- The hash table of the recursion is allocated for the estimated rows, which would grow with the
+-- cube of the declarations.  The first two settings keep the estimate low, and the others keep the
+-- plan fast although it is too low.
 CREATE OR REPLACE FUNCTION acemq._routes_to(revisions uuid[])
-RETURNS TABLE (revision uuid, exchange text, pattern text, is_topic boolean) LANGUAGE sql STABLE AS $$
+    RETURNS TABLE (revision uuid, exchange text, pattern text, is_topic boolean) LANGUAGE sql STABLE
+    SET plan_cache_mode = force_generic_plan SET recursive_worktable_factor = 0.001
+    SET enable_nestloop = off SET jit = off
+AS $$
     WITH RECURSIVE wanted AS MATERIALIZED (
         SELECT revision, kind, name FROM acemq.declaration WHERE revision IN (SELECT unnest(revisions))),
     link AS MATERIALIZED (
