@@ -1,5 +1,6 @@
 """G7 and G11: whatever bytes arrive, each kind of consumer handles the message or sets it aside, and goes on."""
 
+import itertools
 import json
 
 import pika
@@ -105,6 +106,26 @@ def send(db, messages):
             channel.basic_publish("all", key, body, pika.BasicProperties(**properties))
 
 
+def fits_a_stream(message):
+    """RabbitMQ 4 closes the connection of a publisher whose reply address for a stream is not UTF-8."""
+    _, _, properties = message
+    address = properties["reply_to"]
+    return isinstance(address, str) or address.decode(errors="ignore").encode() == address
+
+
+def send_to_all(db, broker, names, messages):
+    """Returns how many of the messages each consumer gets."""
+    if "stream" not in names or broker.version() < (4, 0):
+        send(db, messages)
+        return dict.fromkeys(names, len(messages))
+    fitting = list(filter(fits_a_stream, messages))
+    send(db, fitting)
+    with db.vhost.channel() as channel:
+        channel.queue_unbind("stream", "all")
+    send(db, itertools.filterfalse(fits_a_stream, messages))
+    return {**dict.fromkeys(names, len(messages)), "stream": len(fitting)}
+
+
 def await_outcomes(db, name, count):
     def finished():
         row = consumer(db, name)
@@ -124,7 +145,7 @@ def is_readable(request):
 @in_both_encodings
 @pytest.mark.parametrize("with_schema", [pytest.param(False, id="no schema", marks=pytest.mark.long_only),
                                          pytest.param(True, id="schema")])
-def test_every_message_has_an_outcome(watched, app, with_schema, rng, by_size):
+def test_every_message_has_an_outcome(watched, broker, app, with_schema, rng, by_size):
     db = watched
     if with_schema:
         call(db, "schema_register", "order", "json-schema", SCHEMA)
@@ -132,8 +153,8 @@ def test_every_message_has_an_outcome(watched, app, with_schema, rng, by_size):
     sizes = by_size(gate=[0], release=[0, MB], long=[0, MB, 12 * MB])
     messages = list(bad_messages(rng, sizes, by_size(gate=2, release=None, long=None)))
     messages += [("k", b"\0\0\0\0\x01" + order(by_size(gate=1, release=12, long=12) * MB), GOOD)]
-    send(db, messages)
-    before = {name: await_outcomes(db, name, len(messages)) for name in names}
+    sent = send_to_all(db, broker, names, messages)
+    before = {name: await_outcomes(db, name, sent[name]) for name in names}
     assert app is None or sum(map(is_readable, app.posts())) == len(app.accepted) == before["endpoint"]["acked"] > 0
 
     own = [name for name in names if not name.startswith(("state:", "saga:"))]
@@ -141,7 +162,7 @@ def test_every_message_has_an_outcome(watched, app, with_schema, rng, by_size):
         route = {"x-acemq-route": "a,b"} if name == "step" else None
         publish_all(db, [({"id": 1, "k": "new"}, {**GOOD, "message_id": "new", "headers": route})], name)
     for name in own:
-        assert await_outcomes(db, name, len(messages) + 1)["acked"] == before[name]["acked"] + 1, name
+        assert await_outcomes(db, name, sent[name] + 1)["acked"] == before[name]["acked"] + 1, name
     db.vhost.drain("copies")
     db.sql("INSERT INTO rows VALUES (99)")
     await_until(lambda: any(b"99" in message.body for message in db.vhost.drain("copies")), WAIT, "the row is sent")

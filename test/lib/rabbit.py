@@ -235,6 +235,8 @@ class Broker:
         """Publishers are blocked while it lasts."""
         self.eval("vm_memory_monitor:set_vm_memory_high_watermark({absolute, 1})")
         try:
+            # The alarm reaches the connections after that call has returned.
+            await_until(lambda: "memory" in self.eval("rabbit_alarm:get_alarms()"), 60, "a memory alarm")
             yield
         finally:
             self.eval("vm_memory_monitor:set_vm_memory_high_watermark(0.4)")
