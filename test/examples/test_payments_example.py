@@ -43,6 +43,8 @@ def watched_worker(service, **settings):
 
 
 def assert_each_was_charged_once(service):
+    # A worker that misses the answer to its commit has paid the order, but gets the message again.
+    await_until(lambda: not service.db.sql("SELECT FROM acemq.outbox_pending WHERE message_id LIKE 'placed-%'"), 60)
     orders = service.db.sql("SELECT customer, cents, status FROM orders")
     assert orders and sorted(orders) == sorted((*charge, "paid") for charge in service.provider.charges)
     assert service.db.sql("SELECT message_id FROM acemq.outbox_pending WHERE not_before IS NOT NULL") == []
