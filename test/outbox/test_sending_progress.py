@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import pathlib
 import re
 import signal
 
@@ -97,6 +98,21 @@ def test_a_missing_confirm_is_reported(site):
     await_recovery(site)
 
 
+def stop_in_its_sleep(site, pid):
+    """A worker that is stopped while it reads a page would block every session that needs the page."""
+    def is_asleep():
+        return site.sql("SELECT FROM pg_stat_activity WHERE pid = %s AND wait_event_type = 'Extension'", (pid,))
+
+    def attempt():
+        os.kill(pid, signal.SIGCONT)
+        await_until(is_asleep, 60)  # which also reads the catalogs that the next call needs
+        os.kill(pid, signal.SIGSTOP)
+        await_until(lambda: ") T " in pathlib.Path(f"/proc/{pid}/stat").read_text(), 60)
+        return is_asleep()
+
+    await_until(attempt, 60)
+
+
 @pytest.mark.long_only
 def test_a_relay_that_hangs_is_reported(site):
     site.vhost.declare("q")
@@ -104,8 +120,11 @@ def test_a_relay_that_hangs_is_reported(site):
     site.await_state("idle", timeout=60)
     pid = site.status()["worker_pid"] if site.built_in else site.relay.process.pid
     with contextlib.ExitStack() as stack:
-        os.kill(pid, signal.SIGSTOP)
         stack.callback(os.kill, pid, signal.SIGCONT)
+        if site.built_in:
+            stop_in_its_sleep(site, pid)
+        else:
+            os.kill(pid, signal.SIGSTOP)
         site.sql(SEND)
         await_complaint(site, "sending", "the relay is")
     await_recovery(site)
