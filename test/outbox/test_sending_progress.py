@@ -54,6 +54,8 @@ def test_locked_messages_are_reported_while_others_flow(site, key, lock):
 @pytest.mark.long_only
 def test_waiting_for_a_declaration_is_reported(site):
     site.start(io_timeout="60s")
+    # The relay's first requests include its witness, and must be over.
+    site.sql("SELECT acemq.declare_queue('first', 'classic', false)")
     site.sql(WAIT)
     site.proxy.rule("to_broker", "queue.declare", action="hold", who="topology")
     site.sql("SELECT acemq.declare_queue('q', 'classic', false);" + SEND)
