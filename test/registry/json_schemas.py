@@ -34,7 +34,8 @@ def evaluated(checker, value, node):
                  or any(re.search(pattern, name) for pattern in node.get("patternProperties", {}))}
     others = [other for key in ("allOf", "anyOf", "oneOf") for other in node.get(key, [])]
     others += [other for name, other in node.get("dependentSchemas", {}).items() if not is_array and name in value]
-    others += [checker.resolver.resolve(node["$ref"])[1]] if "$ref" in node else []
+    # The public `resolver` would take the part that is being checked for the root.
+    others += [checker._resolver.lookup(node["$ref"]).contents] if "$ref" in node else []
     others += [node["if"], node.get("then" if fits(node["if"]) else "else", {})] if "if" in node else []
     return found.union(*(evaluated(checker, value, other) for other in others if fits(other)))
 
