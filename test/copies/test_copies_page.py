@@ -196,6 +196,10 @@ def test_one_call_heals_each_copy(new_shop, by_size, seed):
 def test_the_copies_stay_wrong_without_the_refresh(new_shop, damage):
     shop = new_shop(StateDefine, 1, 20)
     fill_for_damages(shop)
+    # A refresh that the relay has yet to begin for an earlier change would heal the damage too.
+    is_current = "SELECT fingerprint = acemq._state_fingerprint(v) FROM acemq.state_view v"
+    await_until(lambda: shop.sender.db.value(is_current))
+    compare(shop.sender, shop.subscribers)
     spoil(shop.sender, "acemq.state_refresh", ("PERFORM acemq.outbox_add", "PERFORM concat"))
     with pytest.raises(WrongCopy):
         damage_and_heal(shop, [damage])
