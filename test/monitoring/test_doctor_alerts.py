@@ -188,9 +188,11 @@ def test_the_gauge_follows_the_doctor_and_costs_no_other_metric(db):
             assert names() == others
 
 
-@pytest.mark.long_only
-def test_a_standby_has_the_other_metrics(install):
+@pytest.mark.parametrize("has_endpoint", [False, pytest.param(True, marks=pytest.mark.long_only)])
+def test_a_standby_has_the_other_metrics(install, has_endpoint):
     with new_cluster() as primary, installed_database(primary, "shop", install) as db:
+        if has_endpoint:
+            db.sql("SELECT acemq.consumer_define('billing', 'billing', 'acemq.endpoint')")
         db.sql("CREATE ROLE watcher LOGIN")
         grant_metrics(db, "watcher")
         standby = new_cluster()

@@ -9,8 +9,9 @@ DECLARE
 BEGIN
     RETURN QUERY SELECT * FROM acemq._relay_metrics(relay) WHERE acemq._is_scraped('relay');
     RETURN QUERY SELECT * FROM acemq._event_metrics(counters) WHERE acemq._is_scraped('events');
-    RETURN QUERY SELECT * FROM acemq._consumer_metrics(
-                     jsonb_build_object('consumers', acemq._with_endpoints(counters -> 'consumers')))
+    -- A database without a worker, as on a standby, has no counters.
+    RETURN QUERY SELECT * FROM acemq._consumer_metrics(jsonb_build_object(
+                     'consumers', acemq._with_endpoints(coalesce(counters -> 'consumers', '[]'))))
                  WHERE acemq._is_scraped('consumers');
     RETURN QUERY SELECT * FROM acemq._queue_metrics() WHERE acemq._is_scraped('queues');
     RETURN QUERY SELECT * FROM acemq._dead_letter_metrics() WHERE acemq._is_scraped('dead_letters');
