@@ -101,6 +101,8 @@ def test_runs_continue_after_point_in_time_recovery(broker):
             recovered.promote()
             db = Database(recovered, "postgres")
             assert journals(db) == {} and db.sql("TABLE acemq.outbox") == []
+            db.await_state("fenced", timeout=60)
+            call(db, "relay_resume")
             call(db, "consumer_resume", "saga:s")
             await_all_finished(db)
             assert journals(db) == dict.fromkeys(range(5), "a b")
