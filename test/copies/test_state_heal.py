@@ -336,7 +336,7 @@ def test_so_does_a_replaced_broker(live_shop):
     with db.relay_stopped():
         db.vhost.replace()
         db.vhost.declare("all", exchange="x")
-    await_finding(db, "replaced broker", "")
+    await_finding(db, "replaced broker")
     db.sql("SELECT acemq.relay_resume();" + RESUME)  # the rows would wait five minutes for other subscribers
     await_exact(db, bodies, "order_state")
 
