@@ -57,7 +57,8 @@ DECLARE
                 ('{1, 5, 0}', false, '{state_view}'),
                 ('{2, 0, 0}', false, CASE WHEN to_regclass('acemq.settings') IS NOT NULL THEN '{identity}' END),
                 ('{2, 0, 0}', false, '{broker_loss, state_view}'),
-                ('{2, 1, 0}', false, '{declaration_result}')
+                ('{2, 1, 0}', false, '{declaration_result}'),
+                ('{3, 0, 0}', false, '{}')
             ) AS migrations (release, readable, tables), unnest(tables::text[]) name
             WHERE release::integer[] > installed_release GROUP BY name) altered);
     changed_views constant oid[] := ARRAY(

@@ -83,6 +83,8 @@ acemq.schema_validate('checked', '{}', 1) ->
 acemq.schema_validate('checked', '[]', 1) -> 22023
 (acemq.schema_register_as('json', 1, 'json-schema', 'false')).schema_version -> 1
 acemq.schema_validate('json', '1') -> 22023
+(acemq.schema_correct('json', 1, 'true')).schema_version -> 1
+acemq.schema_validate('json', '1') ->
 acemq.claim_check_get(acemq.claim_check_put('\x01')) -> \x01
 acemq.claim_check_decode(acemq.claim_check_encode('\x02', 0)) -> \x02
 acemq.claim_check_delete(acemq.claim_check_key(acemq.claim_check_encode('\x03', 0))) -> true
@@ -128,6 +130,10 @@ id FROM acemq.test_queue('r') -> dead
 acemq.dead_letter_retry(id) FROM acemq.dead_letters -> true
 outcome FROM acemq.test_drain() -> dead_lettered
 acemq.dead_letter_discard(id) FROM acemq.dead_letters -> true
+acemq.declare_queue('route'); SELECT acemq.consumer_define('route', 'route', 'acemq.endpoint') ->
+acemq.outbox_add('', 'route', '1', message_id => 'posted') -> posted
+body::jsonb ->> 'key' FROM acemq.test_requests('route') -> route:posted
+acemq.endpoint(acemq.make_message('{}')) -> 0A000
 acemq.test_reply('unknown', '1') -> 42704
 acemq.grant_access('had_tester', 'producer') ->
 acemq.revoke_access('had_tester', 'producer') ->

@@ -40,8 +40,20 @@ def check_stores(db):
                (acemq.schema_register('order', 'avro', '"int"')).id,
                (acemq.schema_register('order', 'avro', '"string"')).id
         """) == [("in_progress", "duplicate", "claimed", 1, schemas + 1)]
-    if db.sql("SELECT FROM acemq.schema_registry WHERE subject = 'parcel.weighed'"):
+    if db.sql("SELECT FROM acemq.deploy_schema WHERE subject = 'parcel.weighed'"):
+        check_whole_validator(db)
+    elif db.sql("SELECT FROM acemq.schema_registry WHERE subject = 'parcel.weighed'"):
         check_old_validator(db)
+
+
+def check_whole_validator(db):
+    """Since 2.1.0, a deploy names the schema, and all of it is checked.  Nothing here is committed."""
+    add = "SELECT acemq.outbox_add('', 'parcel.weighed', '%s');"
+    assert db.sql("""SELECT FROM acemq.doctor() WHERE "check" = 'JSON schemas' AND NOT ok""") == []
+    db.sql("BEGIN; " + add % '{"grams": 1, "tags": [1, 2]}' + "ROLLBACK")
+    for payload, breach in ('{"grams": 1.5}', 'breaks "type"'), ('{"tags": [1, 1]}', 'breaks "uniqueItems"'):
+        with pytest.raises(psycopg2.errors.InvalidParameterValue, match=breach):
+            db.sql(add % payload)
 
 
 def check_old_validator(db):

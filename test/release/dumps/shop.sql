@@ -36,5 +36,13 @@ SELECT acemq.idempotency_claim('claimed', lease => '70 years', owner => 'me');
 SELECT acemq.idempotency_begin('confirmed', 'request', owner => 'me');
 SELECT acemq.idempotency_finish('confirmed', 'answer', retention => '70 years', owner => 'me');
 SELECT acemq.schema_register('order', 'avro', definition) FROM unnest(ARRAY['"int"', '"long"']) definition;
+
+-- A deploy names a JSON schema, and a request of that type, which counts as sent, names a queue for replies.
+BEGIN;
+SELECT acemq.deploy_begin('schemas');
 SELECT acemq.schema_register_as('parcel.weighed', 1, 'json-schema',
     '{"properties": {"grams": {"type": "integer"}, "tags": {"uniqueItems": true}}}');
+SELECT acemq.deploy_end();
+SELECT acemq.outbox_add('', 'parcel.weighed', '{"grams": 5}', reply_to => 'audit');
+DELETE FROM acemq.outbox WHERE routing_key = 'parcel.weighed';
+COMMIT;
