@@ -27,11 +27,11 @@
  *		liveness.c           signs of life, `alive`
  *		runtime.c            what core/ needs outside a server
  */
-#include "conninfo.h"
-#include "database.h"
-#include "endpoint_check.h"
-#include "endpoint_http.h"
-#include "liveness.h"
+#include "base/liveness.h"
+#include "db/conninfo.h"
+#include "db/database.h"
+#include "endpoint/endpoint_check.h"
+#include "endpoint/endpoint_http.h"
 #include "service.h"
 #include "spelling.h"
 

@@ -1,7 +1,7 @@
 # acemq-relay, and the plain SQL script that it prints.  The Makefile includes this after PGXS.
 
 RELAY = managed/acemq-relay
-RELAY_OBJS = $(patsubst %.c,%.o,$(call sources,managed/*.c)) sql/plain_script.o
+RELAY_OBJS = $(patsubst %.c,%.o,$(call sources,managed/*.c managed/*/*.c)) sql/plain_script.o
 
 RELAY_BINDIR ?= $(bindir)
 EXTRA_CLEAN += $(RELAY) $(RELAY_OBJS) $(RELAY_OBJS:.o=.d) sql/plain_script.c
@@ -10,8 +10,8 @@ all: $(RELAY)
 install: install-relay
 uninstall: uninstall-relay
 
-$(RELAY_OBJS): override CPPFLAGS += -isystem $(includedir)
-$(RELAY_OBJS): $(call sources,managed/*.h core/*/*.h)
+$(RELAY_OBJS): override CPPFLAGS += -I$(srcdir)/managed -isystem $(includedir)
+$(RELAY_OBJS): $(call sources,managed/*.h managed/*/*.h core/*/*.h)
 
 # An undefined symbol means that a file of core/ calls the server where it needs an interface of core/host.
 $(RELAY): $(RELAY_OBJS) $(CORE_OBJS)

@@ -6,12 +6,12 @@
  */
 #include "processes.h"
 
-#include "catalog_checks.h"
-#include "database.h"
-#include "endpoint_caller.h"
-#include "endpoint_http.h"
-#include "endpoint_store.h"
-#include "handlers.h"
+#include "db/database.h"
+#include "endpoint/endpoint_caller.h"
+#include "endpoint/endpoint_http.h"
+#include "endpoint/endpoint_store.h"
+#include "handler/catalog_checks.h"
+#include "handler/handlers.h"
 
 /* One of the two is NULL. */
 struct HandlerProcess

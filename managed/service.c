@@ -16,20 +16,20 @@
 #include "miscadmin.h"
 
 #include "base/error_texts.h"
+#include "base/liveness.h"
 #include "base/uuid.h"
 #include "config/settings.h"
-#include "consumers.h"
-#include "database.h"
-#include "declarations.h"
+#include "consumer/consumers.h"
+#include "db/database.h"
 #include "host/fence_state.h"
 #include "link/send_log.h"
-#include "liveness.h"
-#include "outbox_watch.h"
 #include "processes.h"
-#include "queues.h"
 #include "receiver/receiver.h"
 #include "scheduler/scheduler.h"
-#include "sender.h"
+#include "send/outbox_watch.h"
+#include "send/sender.h"
+#include "topology/declarations.h"
+#include "topology/queues.h"
 
 /* The heartbeat follows the poll interval within these limits.  acemq._best_relay() may miss it after 2 s. */
 #define HEARTBEAT_MS     1000

@@ -8,7 +8,7 @@
  */
 #include "spelling.h"
 
-#include "runtime.h"
+#include "base/runtime.h"
 
 #define PREFIX     "ACEMQ_"
 #define NAME_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZ_"

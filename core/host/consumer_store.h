@@ -5,7 +5,7 @@
  * Nothing here raises an error.
  *
  * Implemented by bgworker/receiver/consumer_store.c for the extension,
- * and by managed/consumer_store.c and managed/consumers.c for acemq-relay.
+ * and by managed/consumer/consumer_store.c and managed/consumer/consumers.c for acemq-relay.
  */
 #ifndef ACEMQ_CONSUMER_STORE_H
 #define ACEMQ_CONSUMER_STORE_H

@@ -3,7 +3,7 @@
  *		Where consumers put what they send: copies of deliveries, and replies.
  *
  * Implemented by bgworker/jobs/copy_store.c for the extension,
- * and by managed/copy_store.c for acemq-relay.
+ * and by managed/consumer/copy_store.c for acemq-relay.
  */
 #ifndef ACEMQ_COPY_STORE_H
 #define ACEMQ_COPY_STORE_H

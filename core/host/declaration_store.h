@@ -3,7 +3,7 @@
  *		How the applier reaches the database.
  *
  * Implemented by bgworker/topology/declaration_store.c for the extension,
- * and by managed/declaration_store.c for acemq-relay.
+ * and by managed/topology/declaration_store.c for acemq-relay.
  * Both call the functions of sql/common/topology/applier.sql.
  */
 #ifndef ACEMQ_DECLARATION_STORE_H

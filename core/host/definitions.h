@@ -3,7 +3,7 @@
  *		What the receiver needs to know of the rows of acemq.consumer.
  *
  * Implemented by bgworker/receiver/definitions.c for the extension,
- * and by managed/consumers.c for acemq-relay.
+ * and by managed/consumer/consumers.c for acemq-relay.
  */
 #ifndef ACEMQ_DEFINITIONS_H
 #define ACEMQ_DEFINITIONS_H

@@ -3,7 +3,7 @@
  *		A message's headers, from JSON.
  *
  * Implemented by src/wire/header_json.c for the extension,
- * and by managed/values.c for acemq-relay.
+ * and by managed/db/values.c for acemq-relay.
  */
 #ifndef ACEMQ_JSON_HEADERS_H
 #define ACEMQ_JSON_HEADERS_H

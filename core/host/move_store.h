@@ -3,7 +3,7 @@
  *		What move.c needs from the database.
  *
  * Implemented by bgworker/receiver/move_store.c for the extension,
- * and by managed/consumer_store.c for acemq-relay.
+ * and by managed/consumer/consumer_store.c for acemq-relay.
  */
 #ifndef ACEMQ_MOVE_STORE_H
 #define ACEMQ_MOVE_STORE_H

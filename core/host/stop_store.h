@@ -6,7 +6,7 @@
  * fails if they do.  sql/common/consumer/consumer_stop.sql has the statements.
  *
  * Implemented by bgworker/jobs/stop_store.c for the extension,
- * and by managed/copy_store.c for acemq-relay.
+ * and by managed/consumer/copy_store.c for acemq-relay.
  */
 #ifndef ACEMQ_STOP_STORE_H
 #define ACEMQ_STOP_STORE_H

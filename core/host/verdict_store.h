@@ -3,7 +3,7 @@
  *		What carrying out a verdict needs of the database, besides copy_store.h.
  *
  * Implemented by bgworker/handler/verdict_store.c for the extension,
- * and by managed/copy_store.c for acemq-relay.
+ * and by managed/consumer/copy_store.c for acemq-relay.
  */
 #ifndef ACEMQ_VERDICT_STORE_H
 #define ACEMQ_VERDICT_STORE_H

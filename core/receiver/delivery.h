@@ -37,12 +37,12 @@ typedef struct Delivery
 	int stops;                  /* results of JOB_CANNOT_WORK */
 	TimestampTz repeated_since; /* since then its calls have been repeated without a verdict; 0: they have not */
 
-	/* managed/call.c */
+	/* managed/handler/call.c */
 	int conflicts;     /* in a row */
 	int64 conflict_us; /* the time that those have taken */
 	bool not_json;     /* the server could not parse its payload */
 
-	/* managed/handler_process.c */
+	/* managed/handler/handler_process.c */
 	bool checked; /* since it arrived, a check for migrations has ended a session */
 } Delivery;
 

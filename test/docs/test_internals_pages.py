@@ -22,7 +22,7 @@ def test_the_list_of_tables_is_current(cluster):
 
 
 def test_the_calls_of_the_program_are_listed():
-    sources = re.sub(r"/\*.*?\*/", "", "".join(map(text_of, files("managed/*.[ch]"))), flags=re.S)
+    sources = re.sub(r"/\*.*?\*/", "", "".join(map(text_of, files("managed/**/*.[ch]"))), flags=re.S)
     called = set(re.findall(r"acemq\.(_\w+)\(", sources))
     # A hint can name a public function too, but not as a part of a statement.
     called |= set(re.findall(r"(?:SELECT |FROM |\()acemq\.(\w+)\(", sources))

@@ -18,7 +18,7 @@ from managed import OPERATOR, OWNER, Relay, create_roles, plain_database, script
 from upgrades import RELEASES, long_only, offer
 
 ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FROM generate_series(%s, %s) n"
-NUMBER = re.search(r'OLDEST_SCHEMA "(.*)"', (TOP / "managed/runtime.h").read_text())[1]
+NUMBER = re.search(r'OLDEST_SCHEMA "(.*)"', (TOP / "managed/base/runtime.h").read_text())[1]
 TOO_OLD = "this acemq-relay is too old"
 
 

@@ -43,7 +43,7 @@ VIOLATIONS = [
     ("bgworker/process", "#if PG_VERSION_NUM >= 160000", "compat.h"),
     ("core/wire", '#include "wire/header_json.h"', "may not use src/wire/header_json.h"),
     ("core/receiver", '#include "jobs/job_pipe.h"', "may not use bgworker/jobs/job_pipe.h"),
-    ("core/receiver", '#include "../../managed/database.h"', "may not use managed/database.h"),
+    ("core/receiver", '#include "../../managed/db/database.h"', "may not use managed/db/database.h"),
     ("managed", '#include "config/guc.h"', "may not use src/config/guc.h"),
     ("core/verdict", "SPI_connect();", "acemq-relay links this file too"),
     ("core/host", "/* Implemented by managed/main.c. */", "must name its two implementations"),

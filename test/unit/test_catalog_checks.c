@@ -2,7 +2,7 @@
  * test_catalog_checks.c
  *		Generated traffic through one connection, on a clock that the test moves.
  */
-#include "../../managed/catalog_checks.h"
+#include "../../managed/handler/catalog_checks.h"
 
 #include <stdlib.h>
 

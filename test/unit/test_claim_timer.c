@@ -2,7 +2,7 @@
  * test_claim_timer.c
  *		Random series of claims, on a clock that the test moves.
  */
-#include "../../managed/claim_timer.h"
+#include "../../managed/send/claim_timer.h"
 
 #include <stdlib.h>
 

@@ -1,5 +1,5 @@
 -- One number pairs acemq-relay with the schema: the release that last changed the program's calls.
--- The program states it, from OLDEST_SCHEMA in managed/runtime.h.  Raise it here and there together.
+-- The program states it, from OLDEST_SCHEMA in managed/base/runtime.h.  Raise it here and there together.
 --
 -- The refusal of an old program must not have the text 'old_schema', or that program would advise
 -- running its own script.  Both results are null if the program fits.

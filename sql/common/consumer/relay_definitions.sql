@@ -60,7 +60,7 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._microseconds IS 'internal: the length of an interval; 0 for null';
 
--- The result is JSON, so that a later release can add keys.  managed/consumers.c reads it.
+-- The result is JSON, so that a later release can add keys.  managed/consumer/consumers.c reads it.
 CREATE OR REPLACE FUNCTION acemq._consume_definitions(
     process text, lease interval, action text, endpoints boolean = false)
     RETURNS jsonb

@@ -1,4 +1,4 @@
--- The session in which acemq-relay calls handlers.  managed/handler_process.c shows the order of these functions.
+-- The session in which acemq-relay calls handlers.  managed/handler/handler_process.c shows the order of these functions.
 --
 -- RESET ALL undoes what a handler has set.  But behind a pooler the session belongs to the application too, and the
 -- pooler may have configured it with SET, as PgBouncer's connect_query does.  So the settings that a round of calls

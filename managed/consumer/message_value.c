@@ -17,7 +17,7 @@
 #include "base/compat.h"
 #include "base/json_text.h"
 #include "consumers.h"
-#include "database.h"
+#include "db/database.h"
 #include "host/encoding.h"
 #include "message/decode.h"
 

@@ -17,10 +17,10 @@
 
 #include "base/compat.h"
 #include "base/json_text.h"
-#include "consumers.h"
+#include "consumer/consumers.h"
+#include "consumer/message_value.h"
 #include "host/encoding.h"
 #include "message/decode.h"
-#include "message_value.h"
 #include "verdict/blame.h"
 #include "verdict/log_text.h"
 #include "verdict/reply.h"

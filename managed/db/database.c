@@ -23,8 +23,8 @@
 
 #include "amqp/broker.h"
 #include "base/error_texts.h"
+#include "base/liveness.h"
 #include "base/text.h"
-#include "liveness.h"
 
 /* A connection that stays silent for so long counts as lost. */
 #define SILENCE_S         30

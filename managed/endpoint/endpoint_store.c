@@ -16,9 +16,9 @@
 #include "catalog/pg_type_d.h"
 
 #include "base/text.h"
-#include "consumers.h"
-#include "database.h"
-#include "message_value.h"
+#include "consumer/consumers.h"
+#include "consumer/message_value.h"
+#include "db/database.h"
 #include "wire/label.h"
 
 #define MAX_CALLS  512 /* in a statement */

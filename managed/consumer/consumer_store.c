@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "consumers.h"
-#include "database.h"
+#include "db/database.h"
 #include "host/crash_counts.h"
 #include "host/move_store.h"
 #include "host/verdict_store.h"

@@ -5,7 +5,7 @@
 #ifndef ACEMQ_ENDPOINT_HTTP_H
 #define ACEMQ_ENDPOINT_HTTP_H
 
-#include "runtime.h"
+#include "base/runtime.h"
 
 #include <poll.h>
 

@@ -5,7 +5,7 @@
 #ifndef ACEMQ_VALUES_H
 #define ACEMQ_VALUES_H
 
-#include "runtime.h"
+#include "base/runtime.h"
 
 #include "lib/stringinfo.h"
 #include "libpq-fe.h"

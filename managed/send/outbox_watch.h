@@ -5,7 +5,7 @@
 #ifndef ACEMQ_OUTBOX_WATCH_H
 #define ACEMQ_OUTBOX_WATCH_H
 
-#include "runtime.h"
+#include "base/runtime.h"
 
 extern void outbox_watch_init(int poll_ms, bool wants_hints);
 

@@ -7,7 +7,7 @@
  */
 #include "base/compat.h"
 #include "consumers.h"
-#include "database.h"
+#include "db/database.h"
 #include "host/encoding.h"
 #include "host/stop_store.h"
 #include "host/verdict_store.h"

@@ -13,9 +13,9 @@
 #include "utils/hsearch.h"
 
 #include "base/text.h"
-#include "call.h"
-#include "consumers.h"
-#include "message_value.h"
+#include "consumer/consumers.h"
+#include "consumer/message_value.h"
+#include "handler/call.h"
 #include "verdict/verdict.h"
 #include "wire/label.h"
 

@@ -24,10 +24,10 @@
 #include "base/error_texts.h"
 #include "claim_timer.h"
 #include "config/settings.h"
-#include "database.h"
-#include "declarations.h"
+#include "db/database.h"
 #include "link/send_log.h"
 #include "outbox_watch.h"
+#include "topology/declarations.h"
 #include "wire/envelope.h"
 #include "wire/ladder.h"
 

@@ -11,7 +11,7 @@
 
 #include "common/pg_prng.h"
 
-#include "database.h"
+#include "db/database.h"
 
 #define CHECK_BODY       "{\"type\": \"acemq.check\"}"
 #define CHECK_TIMEOUT_MS 10000

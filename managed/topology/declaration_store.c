@@ -4,7 +4,7 @@
  */
 #include "declarations.h"
 
-#include "database.h"
+#include "db/database.h"
 
 /* The result of acemq._relay_declarations(). */
 enum

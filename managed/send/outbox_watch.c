@@ -11,7 +11,7 @@
 #include "outbox_watch.h"
 
 #include "claim_timer.h"
-#include "database.h"
+#include "db/database.h"
 
 /* A request outlasts the poll interval by so much, because the next poll can be late. */
 #define REQUEST_MARGIN_MS 100

@@ -8,7 +8,7 @@
  */
 #include "conninfo.h"
 
-#include "runtime.h"
+#include "base/runtime.h"
 
 #include "libpq-fe.h"
 

@@ -5,7 +5,7 @@
 #ifndef ACEMQ_CALL_H
 #define ACEMQ_CALL_H
 
-#include "database.h"
+#include "db/database.h"
 #include "receiver/delivery.h"
 #include "verdict/attempt.h"
 

@@ -5,7 +5,7 @@
 #ifndef ACEMQ_DATABASE_H
 #define ACEMQ_DATABASE_H
 
-#include "runtime.h"
+#include "base/runtime.h"
 
 #include "libpq-fe.h"
 

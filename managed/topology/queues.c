@@ -7,7 +7,7 @@
  */
 #include "queues.h"
 
-#include "database.h"
+#include "db/database.h"
 
 static bool is_active;
 
