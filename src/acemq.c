@@ -20,7 +20,7 @@
 #include "base/compat.h"
 #include "config/guc.h"
 #include "consumer/schema_change.h"
-#include "shmem/restored.h"
+#include "fence/restored.h"
 #include "shmem/shmem.h"
 #include "trace/span_buffer.h"
 

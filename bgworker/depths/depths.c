@@ -21,8 +21,8 @@
 
 #include "consumer/consumer_table.h"
 #include "db/our_table.h"
+#include "fence/fence.h"
 #include "process/db.h"
-#include "process/fence.h"
 #include "topology/declaration.h"
 
 static struct

@@ -25,10 +25,10 @@
 
 #include "config/guc.h"
 #include "exporter/exporter.h"
+#include "fence/restored.h"
 #include "process/db.h"
 #include "process/slots.h"
 #include "process/wait.h"
-#include "shmem/restored.h"
 #include "shmem/shmem.h"
 
 #include <signal.h>

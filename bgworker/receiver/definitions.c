@@ -7,9 +7,9 @@
 #include "base/utf8.h"
 #include "db/our_table.h"
 #include "db/saved_plan.h"
+#include "fence/fence.h"
 #include "jobs/stream_position.h"
 #include "process/db.h"
-#include "process/fence.h"
 #include "queue_watch.h"
 #include "topology/applier.h"
 

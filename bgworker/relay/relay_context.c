@@ -6,7 +6,7 @@
 
 #include "utils/timestamp.h"
 
-#include "process/fence.h"
+#include "fence/fence.h"
 
 /* Short, since a 403 that is believed costs an attempt. */
 #define LOGIN_FRESH_S 5

@@ -23,7 +23,7 @@
 #include "utils/snapmgr.h"
 
 #include "config/guc.h"
-#include "process/fence.h"
+#include "fence/fence.h"
 #include "relay/table/outbox_store.h"
 #include "shmem/committing.h"
 #include "shmem/wake.h"

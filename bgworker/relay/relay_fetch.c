@@ -15,9 +15,9 @@
 #include "utils/snapmgr.h"
 
 #include "config/guc.h"
+#include "fence/fence.h"
 #include "host/kill_points.h"
 #include "process/durability.h"
-#include "process/fence.h"
 #include "relay_cursor.h"
 #include "relay_due.h"
 #include "relay_keys.h"

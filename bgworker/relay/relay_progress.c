@@ -10,9 +10,9 @@
 #include "relay_progress.h"
 
 #include "config/guc.h"
+#include "fence/fence.h"
 #include "lanes.h"
 #include "link/send_log.h"
-#include "process/fence.h"
 #include "relay/table/outbox_row.h"
 #include "relay_cursor.h"
 #include "topology/applier.h"

@@ -7,7 +7,7 @@
 #include "relay_upkeep.h"
 
 #include "config/guc.h"
-#include "process/fence.h"
+#include "fence/fence.h"
 #include "relay_context.h"
 #include "relay_cursor.h"
 #include "relay_due.h"

@@ -2,7 +2,7 @@
  * fence_state.h
  *		Whether this database may talk to the broker.
  *
- * Implemented by bgworker/process/fence.c for the extension,
+ * Implemented by bgworker/fence/fence.c for the extension,
  * and by managed/service.c for acemq-relay.
  */
 #ifndef ACEMQ_FENCE_STATE_H

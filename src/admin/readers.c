@@ -13,7 +13,7 @@
 #include "config/guc.h"
 #include "db/saved_plan.h"
 #include "db/store_table.h"
-#include "outbox/identity.h"
+#include "fence/identity.h"
 #include "shmem/competitors.h"
 #include "shmem/shmem.h"
 #include "stats/consumer_json.h"

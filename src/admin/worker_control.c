@@ -11,7 +11,7 @@
 
 #include "access.h"
 #include "db/our_table.h"
-#include "outbox/identity.h"
+#include "fence/identity.h"
 #include "shmem/shmem.h"
 #include "shmem/wake.h"
 

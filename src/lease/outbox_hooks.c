@@ -9,7 +9,7 @@
 #include "config/guc.h"
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
-#include "outbox/identity.h"
+#include "fence/identity.h"
 #include "outbox/outbox_insert.h"
 #include "outbox/outbox_table.h"
 #include "shmem/fetched.h"

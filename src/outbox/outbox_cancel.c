@@ -11,7 +11,7 @@
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
-#include "identity.h"
+#include "fence/identity.h"
 #include "outbox_table.h"
 #include "shmem/fetched.h"
 #include "shmem/wake.h"

@@ -12,7 +12,7 @@
 #include "db/saved_plan.h"
 #include "db/sql_args.h"
 #include "db/store_table.h"
-#include "identity.h"
+#include "fence/identity.h"
 #include "outbox_table.h"
 #include "shmem/shmem.h"
 

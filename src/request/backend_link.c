@@ -23,7 +23,7 @@
 #include "base/server_text.h"
 #include "base/uuid.h"
 #include "config/guc.h"
-#include "outbox/identity.h"
+#include "fence/identity.h"
 
 /* An older connection is replaced: a firewall may have dropped it silently. */
 #define MAX_AGE_MS 60000

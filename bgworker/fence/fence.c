@@ -16,9 +16,9 @@
 #include "base/compat.h"
 #include "config/guc.h"
 #include "db/store_table.h"
-#include "outbox/identity.h"
+#include "fence/identity.h"
+#include "fence/restored.h"
 #include "place.h"
-#include "shmem/restored.h"
 
 static FenceState state = FENCE_UNKNOWN;
 

@@ -5,7 +5,7 @@
 #ifndef ACEMQ_RELAY_PRESENCE_H
 #define ACEMQ_RELAY_PRESENCE_H
 
-#include "relay_context.h"
+#include "relay/relay_context.h"
 
 /* Outside a transaction, after the connection was read. */
 extern void presence_step(void);

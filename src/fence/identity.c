@@ -12,7 +12,7 @@
 #include "db/as_owner.h"
 #include "db/saved_plan.h"
 #include "db/store_table.h"
-#include "shmem/restored.h"
+#include "restored.h"
 #include "shmem/shmem.h"
 #include "shmem/wake.h"
 

@@ -14,9 +14,9 @@
 
 #include "base/backoff.h"
 #include "config/settings.h"
-#include "process/fence.h"
-#include "process/place.h"
-#include "relay_upkeep.h"
+#include "fence.h"
+#include "place.h"
+#include "relay/relay_upkeep.h"
 
 /* Above those that requester.c borrows, because it keeps their numbers over a reconnect. */
 #define PRESENCE_CHANNEL (BROKER_MAX_CHANNEL + 8)

@@ -6,7 +6,7 @@
 -- moments too and must go on, so only a loss of over a minute counts.
 --
 -- Stored times are compared with each other, and never with a clock.  The relay carries them in the
--- key `heartbeats` of its bookmark:
+-- key `heartbeats` of its bookmark, which _write_heartbeat() advances:
 --
 --   latest     its last stored heartbeat
 --   gap_at     the first one after an outage, a lock on acemq.relays or a step of the clock.  If a
@@ -32,35 +32,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._fence_if_gone_back IS
     'internal: fences the database if it lacks over a minute of the heartbeats that a relay has written';
-
-CREATE OR REPLACE FUNCTION acemq._write_heartbeat(
-    relay text, status jsonb, counters jsonb, INOUT heartbeats jsonb)
-LANGUAGE plpgsql AS $$
-DECLARE
-    longest_interval constant interval := interval '15 s'; -- between the heartbeats of a healthy relay
-    previous constant timestamptz :=
-        coalesce((heartbeats ->> 'latest')::timestamptz, acemq._stored_heartbeat(relay));
-    gap_at timestamptz := (heartbeats ->> 'gap_at')::timestamptz;
-    reached timestamptz := (heartbeats ->> 'reached')::timestamptz;
-    latest timestamptz;
-BEGIN
-    -- The clock was set back.  The relay must learn that before an earlier time is stored, because
-    -- the answer to that write could be lost.
-    IF reached > clock_timestamp() THEN
-        heartbeats := heartbeats || jsonb_build_object('reached', clock_timestamp());
-        RETURN;
-    END IF;
-
-    PERFORM acemq._relay_record(relay, status, counters);
-    latest := acemq._stored_heartbeat(relay);
-    IF latest IS NULL THEN
-        RETURN;
-    ELSIF latest - previous > longest_interval THEN
-        gap_at := latest;
-    END IF;
-    reached := CASE WHEN latest - gap_at BETWEEN '0' AND '1 min' THEN coalesce(reached, previous)
-                    ELSE least(latest, clock_timestamp()) END;
-    heartbeats := jsonb_build_object('latest', latest, 'gap_at', gap_at, 'reached', reached);
-END $$;
-COMMENT ON FUNCTION acemq._write_heartbeat IS
-    'internal: records the state of a relay, and returns the times that the relay has to remember';
