@@ -56,13 +56,30 @@ def unique_items(_checker, is_wanted, value, _node):
         yield jsonschema.ValidationError("not unique")
 
 
+def takes_only_null(checker, node):
+    """As the generated schemas can say it."""
+    if not isinstance(node, dict):
+        return False
+    referred = [checker._resolver.lookup(node["$ref"]).contents] if "$ref" in node else []
+    if referred and "draft-07" in checker.META_SCHEMA["$id"]:
+        return takes_only_null(checker, referred[0])
+    return (node.get("type") == "null" or node.get("const", ...) is None
+            or any(takes_only_null(checker, other) for other in referred + node.get("allOf", [])))
+
+
+def one_of(checker, branches, value, node):
+    """The manual departs from the standard here: one schema and a branch for null mean "or null"."""
+    is_or_null = len(branches) == 2 and any(takes_only_null(checker, branch) for branch in branches)
+    return jsonschema.Draft7Validator.VALIDATORS["anyOf" if is_or_null else "oneOf"](checker, branches, value, node)
+
+
 DRAFTS = {"http://json-schema.org/draft-07/schema#": jsonschema.validators.create(
               jsonschema.Draft7Validator.META_SCHEMA,
-              jsonschema.Draft7Validator.VALIDATORS | {"uniqueItems": unique_items},
+              jsonschema.Draft7Validator.VALIDATORS | {"uniqueItems": unique_items, "oneOf": one_of},
               # Up to draft 7, a reference hides its neighbours.  extend() would forget that.
               applicable_validators=lambda node: [("$ref", node["$ref"])] if "$ref" in node else node.items()),
           "https://json-schema.org/draft/2020-12/schema": jsonschema.validators.extend(
-              jsonschema.Draft202012Validator, {"uniqueItems": unique_items}
+              jsonschema.Draft202012Validator, {"uniqueItems": unique_items, "oneOf": one_of}
               | unevaluated("unevaluatedItems", list) | unevaluated("unevaluatedProperties", dict))}
 FORMATS = jsonschema.FormatChecker(["ipv4"])
 

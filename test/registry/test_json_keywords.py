@@ -94,6 +94,25 @@ def test_a_branch_may_have_its_loose_format_indirectly(session):
     assert "refers to itself" in str(register(session, '{"oneOf": [{"allOf": [{"$ref": "#/oneOf/0"}]}]}')[1])
 
 
+def test_a_union_with_a_branch_for_null_means_or_null(session):
+    """NJsonSchema writes the first of these for an optional value of any type."""
+    null, text = {"type": "null"}, {"type": ["string", "null"]}
+    names = {"$defs": {"null": null, "alias": {"$ref": "#/$defs/null"}, "text": text}}
+    check(session, {"oneOf": [{}, null]}, [None, 1, {}], [])
+    check(session, {"oneOf": [{"nullable": True}, null]}, [None, 1], [])
+    for branch in [null | {"title": "None"}, {"type": ["null"]}, {"const": None}, {"enum": [None]},
+                   {"$ref": "#/$defs/alias"}, {"nullable": True}]:
+        unions = {"first": {"oneOf": [branch, text]}, "last": {"oneOf": [{"$ref": "#/$defs/text"}, branch]}}
+        check(session, {"properties": unions} | names, [dict.fromkeys(unions), dict.fromkeys(unions, "a")],
+              [{"first": 1}, {"last": 1}])
+    check(session, {"oneOf": [text, null], "anyOf": [{"maxLength": 1}]}, [None, "a"], [1, "ab"])
+    check(session, {"oneOf": [{"$id": "List", "items": {"$ref": "#/$defs/n"}, "$defs": {"n": {"const": 1}}}, null]},
+          [None, [1]], [[2]])
+    # Other unions stay exclusive.
+    check(session, {"oneOf": [text, {"type": ["integer", "null"]}]}, ["a", 1], [None])
+    check(session, {"oneOf": [text, {"maxLength": 1}, null]}, ["ab"], ["a"])
+
+
 def test_a_general_category_may_have_its_long_name(session):
     for name, member, other in [("Nonspacing_Mark", "\u0301", "a"), ("Dash_Punctuation", "-", "_"),
                                 ("gc=Other_Letter", "中", "a"), ("LC", "ǅ", "中"), ("Cased_Letter", "é", "ʰ")]:

@@ -179,13 +179,13 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._json_reference IS 'internal: the part for a reference';
 
--- A branch also has the formats of what it refers to, and of the schemas in its "allOf".
+-- A branch also has the keywords of what it refers to, and of the schemas in its "allOf".
 -- The setting lowers the estimate, for which the hash table of the recursion is allocated.
-CREATE OR REPLACE FUNCTION acemq._json_has_loose_branch(file jsonb, union_at text) RETURNS boolean
+CREATE OR REPLACE FUNCTION acemq._json_branch_schemas(file jsonb, union_at text) RETURNS jsonb[]
     LANGUAGE plpgsql SET recursive_worktable_factor = 0.001
 AS $$
 BEGIN
-    RETURN EXISTS (
+    RETURN ARRAY(
         WITH RECURSIVE applied (place) AS (
             SELECT union_at || '/' || name FROM acemq._json_contents(acemq._json_at(file, union_at))
             UNION
@@ -195,42 +195,55 @@ BEGIN
                 UNION ALL
                 SELECT place || '/allOf/' || name FROM acemq._json_contents(s -> 'allOf')) f (further)
             WHERE further IS NOT NULL)
-        SELECT FROM applied
-        WHERE acemq._json_format_fact(acemq._json_at(file, place) ->> 'format', 'is_loose') = 'true');
+        SELECT acemq._json_at(file, place) FROM applied);
 END $$;
-COMMENT ON FUNCTION acemq._json_has_loose_branch IS
-    'internal: whether a branch of a union gives the value itself a loose format';
+COMMENT ON FUNCTION acemq._json_branch_schemas IS
+    'internal: the schemas that the branches of a union apply to the value itself';
+
+-- Up to draft 7, a reference hides its neighbours.
+CREATE OR REPLACE FUNCTION acemq._json_takes_only_null(s jsonb, draft integer) RETURNS boolean
+    LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT (s -> 'type' IN ('"null"', '["null"]') OR s -> 'const' = 'null' OR s -> 'enum' = '[null]')
+           AND (draft <= 7 AND jsonb_exists(s, '$ref')) IS NOT TRUE
+$$;
+COMMENT ON FUNCTION acemq._json_takes_only_null IS 'internal: whether a schema is a branch for null';
 
 -- Generators write "oneOf" where the branches overlap, so that it would refuse their own payloads.
--- Returns the schema with "anyOf" in these cases:
---   - ASP.NET's nullable types: null or an enum that lists null, and a bare "nullable" or a class.
+-- `part` has been read from `s`, and gets "anyOf" in these cases:
+--   - One of two branches is for null.  That means "or null", even if the other takes null too.
+--   - One of two branches is a bare "nullable", which is ASP.NET's branch for null.
 --   - Only a loose format tells the branches apart, as with a date or a date-time.
-CREATE OR REPLACE FUNCTION acemq._json_union_as_meant(file jsonb, s jsonb, at text) RETURNS jsonb
-    LANGUAGE plpgsql
+CREATE OR REPLACE FUNCTION acemq._json_with_union_as_meant(file jsonb, s jsonb, at text, part jsonb)
+    RETURNS jsonb LANGUAGE plpgsql
 AS $$
 DECLARE
-    only_null constant jsonb[] := ARRAY[jsonb '{"type": "null"}', '{"enum": [null], "nullable": true}'];
-    branches jsonb[];
+    branches jsonb := part -> 'oneOf';
+    is_pair constant boolean := jsonb_array_length(branches) = 2;
+    bare_nullable constant integer := CASE jsonb '{"nullable": true}'
+        WHEN s #> '{oneOf, 0}' THEN 0 WHEN s #> '{oneOf, 1}' THEN 1 END;
+    has_null_branch boolean;
+    has_loose_format boolean;
 BEGIN
-    IF jsonb_typeof(s -> 'oneOf') IS DISTINCT FROM 'array' OR jsonb_exists(s, 'anyOf') THEN
-        RETURN s;
+    SELECT bool_or(acemq._json_takes_only_null(applied, (file ->> 'draft')::integer)),
+           bool_or(acemq._json_format_fact(applied ->> 'format', 'is_loose') = 'true')
+    INTO has_null_branch, has_loose_format
+    FROM unnest(acemq._json_branch_schemas(file, at || '/oneOf')) applied;
+
+    IF is_pair AND bare_nullable IS NOT NULL AND has_null_branch IS NOT TRUE THEN
+        branches[bare_nullable] := '{"type": "null"}';
+    ELSIF (is_pair AND has_null_branch OR has_loose_format) IS NOT TRUE THEN
+        RETURN part;
     END IF;
-    branches := ARRAY(
-        SELECT CASE WHEN jsonb_typeof(branch -> '$ref') = 'string'
-                    THEN acemq._json_at(file, acemq._json_referred(file, at, branch ->> '$ref'))
-                    ELSE branch END
-        FROM jsonb_array_elements(s -> 'oneOf') branch);
-    IF cardinality(branches) = 2 AND branches[1] = '{"nullable": true}' THEN
-        s['oneOf'][0] := only_null[1];
-    ELSIF (cardinality(branches) = 2 AND branches[1] = ANY (only_null)
-           AND (branches[2] -> 'enum' @> '[null]' OR branches[2] -> 'nullable' = 'true')) IS NOT TRUE
-          AND NOT acemq._json_has_loose_branch(file, at || '/oneOf') THEN
-        RETURN s;
+    IF jsonb_exists(part, 'anyOf') THEN
+        part['allOf'] := coalesce(part -> 'allOf', '[]') || jsonb_build_object('anyOf', branches);
+    ELSE
+        part['anyOf'] := branches;
     END IF;
-    RETURN s - 'oneOf' || jsonb_build_object('anyOf', s -> 'oneOf');
+    RETURN part - 'oneOf';
 END $$;
-COMMENT ON FUNCTION acemq._json_union_as_meant IS
-    'internal: a schema whose "oneOf" has become "anyOf", if its branches are meant to overlap';
+COMMENT ON FUNCTION acemq._json_with_union_as_meant IS
+    'internal: a part whose "oneOf" has become "anyOf", if its branches are meant to overlap';
 
 -- Null if the keyword has no effect.
 CREATE OR REPLACE FUNCTION acemq._json_keyword_value(file jsonb, at text, keyword text, value jsonb)
@@ -281,7 +294,6 @@ BEGIN
             acemq._json_part(file, s - 'nullable', at), jsonb '{"type": "null"}'));
     END IF;
     PERFORM acemq._json_spend(1);
-    s := acemq._json_union_as_meant(file, s, at);
 
     FOR keyword, value IN SELECT * FROM jsonb_each(s) LOOP
         kind := acemq._json_keyword_fact(keyword, 'kind');
@@ -304,6 +316,9 @@ BEGIN
         END IF;
     END LOOP;
 
+    IF jsonb_exists(part, 'oneOf') THEN
+        part := acemq._json_with_union_as_meant(file, s, at, part);
+    END IF;
     part := acemq._json_with_notes(acemq._json_modern(part));
     RETURN CASE WHEN refs = '[]' THEN part
                 WHEN draft <= 7 OR part = '{}' AND refs -> 1 IS NULL THEN refs -> 0
