@@ -319,7 +319,8 @@ signature_of(const Request *request, long timestamp)
 
 	if (request->id != NULL)
 		sign(request, timestamp, digest);
-	(void) pg_b64_encode((void *) digest, sizeof(digest), text, length);
+	if (pg_b64_encode((void *) digest, sizeof(digest), text, length) < 0)
+		elog(ERROR, "could not encode the signature of a request");
 	return text;
 }
 
