@@ -1,10 +1,12 @@
 """acemq.outbox_add_raw(): the caller's properties, no envelope, and the guarantees of outbox_add()."""
 
+import gzip
 import json
 
 from checks import await_until
 from consuming import WAIT, call, consume, publish, role
 from failures import error_of
+from manual import code_block
 from wire import properties_set
 
 PROPERTIES = {"content_type": "text/plain", "content_encoding": "gzip", "delivery_mode": 1, "priority": 7,
@@ -40,6 +42,20 @@ def test_a_handler_forwards_a_message_unchanged(db):
     message = db.vhost.get("out", WAIT)
     assert (message.body, properties_set(message.properties), dict(message.headers)) == (
         b"text", properties, {"a": "b"})
+
+
+def test_the_manuals_handler_forwards_type_and_version(db):
+    db.vhost.declare("out", "archive")
+    db.sql(code_block("outbox/sending.md", "sql", "Forward a message"))
+    consume(db, "PERFORM public.forward(m);")
+    headers = {"x-acemq-type": "paid", "x-acemq-version": 2, "acemq-oldest-reader": 2}
+    publish(db, b'{"euros":1.50}', headers=headers, content_type="application/json")
+    publish(db, gzip.compress(b'{"euros":2.50}'), headers=headers, content_encoding="gzip")
+    publish(db, b"\0\xff", headers=headers, content_type="image/png")
+    messages = db.vhost.drain("out", 3, WAIT)
+    assert {m.body: m.properties.content_type for m in messages} == {
+        b'{"euros":1.50}': "application/json", b'{"euros": 2.50}': "application/json", b"\0\xff": "image/png"}
+    assert all(headers.items() <= dict(m.headers).items() for m in messages)
 
 
 def test_it_is_added_once_waits_and_can_be_cancelled(db):
