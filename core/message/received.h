@@ -25,8 +25,6 @@
 /* On a retry, in place of the property expiration: milliseconds since 1970. */
 #define HEADER_EXPIRES_AT "x-acemq-expires-at"
 
-#define HEADER_COMPRESSION "compression" /* kombu's */
-
 #define HEADER_ID         "x-acemq-id"
 #define HEADER_ATTEMPT    "x-acemq-attempt"
 #define HEADER_ERROR      "x-acemq-error"

@@ -151,6 +151,8 @@ attempt_schema_envelope(const Attempt *attempt)
 
 	put(json, NULL, "{");
 	put_bool(json, "is_for_saga", attempt->consumer->mode == MODE_SAGA);
+	put_bool(json, "may_lack_payload",
+	         attempt->consumer->takes_message && !content_type_is_json(message->properties.content_type));
 	put_bytes(json, "exchange", message->exchange);
 	put_bytes(json, "routing_key", message->routing_key);
 	put_bytes(json, "causation_id", message->causation_id);

@@ -7,6 +7,9 @@
 
 #include "properties.h"
 
+/* kombu names a compression in this header, and not in the content encoding. */
+#define HEADER_COMPRESSION "compression"
+
 /* Does the label have one of these words, which are separated by spaces? */
 extern bool label_mentions(WireBytes label, const char *words);
 

@@ -6,22 +6,17 @@
  */
 #include "outbox_schema.h"
 
+#include "outbox_json.h"
+
 #include "db/our_table.h"
 #include "registry/oldest_reader.h"
 #include "registry/validator.h"
 #include "wire/envelope.h"
-#include "wire/label.h"
 #include "wire/ladder.h"
 
 #include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"
 #include "utils/builtins.h"
-
-static WireBytes
-bytes_of(const struct varlena *value)
-{
-	return (WireBytes){VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value)};
-}
 
 /* The default type of the ladder says nothing about the payload. */
 static const char *
@@ -34,32 +29,24 @@ subject_of(const OutboxMessage *message)
 	return VARSIZE_ANY_EXHDR(message->routing_key) > 0 ? text_to_cstring(message->routing_key) : ACEMQ_DEFAULT_TYPE;
 }
 
+/* Every reply goes to the default exchange.  Elsewhere, a handler has passed a reply's headers on. */
 static bool
 is_reply(const OutboxMessage *message)
 {
-	return message->headers != NULL && getKeyJsonValueFromContainer(&message->headers->root, HEADER_IS_REPLY,
-	                                                                strlen(HEADER_IS_REPLY), NULL) != NULL;
-}
-
-/* Applications go on adding messages between the installation of this library and the update of the extension. */
-static bool
-is_updated(void)
-{
-	return our_table_exists("reply_queue");
+	return VARSIZE_ANY_EXHDR(message->exchange) == 0 && outbox_has_header(message, HEADER_IS_REPLY);
 }
 
 static void
-check_payload(const OutboxMessage *message, const char *subject)
+check_payload(const char *subject, int32 version, WireBytes json)
 {
-	Oid types[] = {TEXTOID, INT4OID, BYTEAOID, BOOLOID};
-	NullableDatum args[] = {{0}, {Int32GetDatum(message->version)}, {PointerGetDatum(message->body)}, {false}};
 	Refusal refusal;
 
-	if (validator_accepts(subject, message->version, bytes_of(message->body), NULL))
+	if (validator_accepts(subject, version, json, NULL))
 		return;
-	args[0].value = CStringGetTextDatum(subject);
-	refusal = is_updated() ? validator_ask("_sent_refusal", 3, types, args)
-	                       : validator_ask("_schema_refusal", 4, types, args);
+	refusal = validator_ask("_sent_refusal", 3, (Oid[]){TEXTOID, INT4OID, BYTEAOID},
+	                        (NullableDatum[]){{CStringGetTextDatum(subject)},
+	                                          {Int32GetDatum(version)},
+	                                          {PointerGetDatum(cstring_to_text_with_len(json.data, json.len))}});
 	if (refusal.message != NULL)
 		ereport(ERROR, (errcode(refusal.sqlerrcode), errmsg("%s", refusal.message), errhint("%s", refusal.hint)));
 }
@@ -81,16 +68,21 @@ const OutboxMessage *
 outbox_schema_admit(const OutboxMessage *message)
 {
 	const char *subject;
+	WireBytes json;
 	Jsonb *header;
 
 	if (message->properties != NULL || !validator_any())
 		return message;
 	subject = subject_of(message);
-	if (!validator_exists(subject) || !content_type_is_json(bytes_of(message->content_type)) || is_reply(message))
+	if (!validator_exists(subject) || is_reply(message))
+		return message;
+	json = outbox_json_to_check(message);
+	if (json.data != NULL)
+		check_payload(subject, message->version, json);
+	else if (!outbox_is_labelled_json(message))
 		return message;
 
-	check_payload(message, subject);
-	if (message->reply_to != NULL && is_updated())
+	if (message->reply_to != NULL)
 		OidFunctionCall2Coll(our_function_id("_note_reply_queue", 2, (Oid[]){TEXTOID, TEXTOID}), DEFAULT_COLLATION_OID,
 		                     CStringGetTextDatum(subject), PointerGetDatum(message->reply_to));
 	header = oldest_reader_header(subject, message->version);

@@ -16,6 +16,7 @@
 #include "shmem/shmem.h"
 #include "topology/declaration.h"
 #include "trace/trace_context.h"
+#include "wire/label.h"
 
 #include "catalog/pg_type.h"
 #include "utils/builtins.h"

@@ -81,6 +81,58 @@ def test_a_drain_gives_the_same_verdicts(module_db, argument, level):
         module_db.sql("ROLLBACK")
 
 
+# id: (body, whether it is meant as JSON).  None has a content type, and jsonb can hold none.
+UNPARSED = {"nan": (b'{"total": NaN}', True), "cut": (b'\xef\xbb\xbf \n[{"total": 1', True),
+            "zero": (b'{"total": 1, "note": "\\u0000"}', True), "text": (b"total: 1", False),
+            "binary": (b"\x08\x96\x01", False)}
+UNREAD = 'could not be handled: the payload does not fit version 1 of subject "paid": it is not JSON'
+
+
+def check_unparsed(db, argument):
+    """A handler of bytea parses for itself, and one of acemq.message would get a null payload."""
+    errors = dict(db.sql(DEAD_LETTERS))
+    assert set(errors) == {name for name, (_, is_json) in UNPARSED.items() if is_json and argument != "bytea"}
+    assert all(error.startswith(UNREAD) for error in errors.values())
+    assert argument == "bytea" or "NaN" in errors["nan"]
+
+
+@pytest.mark.parametrize("argument", ["acemq.message", pytest.param("bytea", marks=pytest.mark.long_only)])
+def test_unlabelled_json_that_does_not_parse_is_not_acknowledged_unread(db, argument):
+    db.vhost.declare("q")
+    publish_all(db, [(body, {"message_id": f"{kind}{name}", "type": f"{kind}paid", "content_type": None})
+                     for name, (body, _) in UNPARSED.items() for kind in ("", "un")])
+    define(db, argument, "none")
+    rejected = 0 if argument == "bytea" else 3
+    await_consumer(db, rejected=rejected, acked=2 * len(UNPARSED) - rejected)
+    check_unparsed(db, argument)
+
+
+@pytest.mark.parametrize("argument", ["acemq.message", "bytea"])
+def test_nor_is_such_json_in_a_drain(module_db, argument):
+    module_db.sql("BEGIN; SELECT acemq.declare_queue('q')")
+    try:
+        define(module_db, argument, "none")
+        for name, (body, _) in UNPARSED.items():
+            call(module_db, "outbox_add_raw", "", "q", body, json.dumps({"message_id": name, "type": "paid"}))
+        assert len(module_db.sql("SELECT FROM acemq.test_drain()")) == len(UNPARSED)
+        check_unparsed(module_db, argument)
+    finally:
+        module_db.sql("ROLLBACK")
+
+
+def test_the_header_of_a_reply_does_not_excuse_an_event(db):
+    """A handler of a reply may pass all its headers on.  The event's own retry comes through the default exchange."""
+    db.vhost.declare("q", exchange="orders")
+    define(db, "jsonb", "none")
+    for exchange, name in ("orders", "event"), ("", "reply"):
+        call(db, "outbox_add_raw", exchange, "q", b"{}", json.dumps({"message_id": name, "type": "paid"}),
+             headers='{"acemq-is-reply": "true"}')
+    await_consumer(db, rejected=1, acked=1)
+    db.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters")
+    await_consumer(db, rejected=2, acked=1)
+    assert db.sql("SELECT message_id FROM acemq.dead_letters") == [("event",)]
+
+
 def test_a_running_consumer_follows_the_registry_at_once(db):
     with role(db, "consumer") as name:
         consume(db, run_as=name)

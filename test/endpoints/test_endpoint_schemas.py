@@ -20,3 +20,12 @@ def test_an_endpoint_waits_at_a_version_that_it_cannot_read(db, app, relay):
     call(db, "schema_register_as", "paid", 3, "json-schema", '{"required": ["order"], "title": "euros"}')
     await_consumer(db, acked=2)
     assert sorted(message["id"] for message in app.accepted) == ["m0", "m1"]
+
+
+def test_unlabelled_json_that_does_not_parse_is_not_posted(db, app, relay):
+    define(db, dead_letters="table")
+    call(db, "schema_register_as", "paid", 1, "json-schema", "{}")
+    for name, body in ("nan", b'{"total": NaN}'), ("text", b"total: 1"):
+        publish(db, body, message_id=name, type="paid", content_type=None)
+    await_consumer(db, rejected=1, acked=1)
+    assert [message["id"] for message in app.accepted] == ["text"]

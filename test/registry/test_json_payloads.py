@@ -96,7 +96,7 @@ def test_other_messages_are_not_checked(session):
         SELECT acemq.schema_register('in.avro', 'avro', '"int"'), acemq.outbox_add('', 'in.avro', '{}', version => 9),
                acemq.outbox_add('', 'order', '{}', type => 'Order'), acemq.outbox_add_raw('', 'order', '{}'),
                acemq.outbox_add('', 'order', 'text', content_type => 'text/plain'),
-               acemq.outbox_add_bytes('', 'order', '{}'),
+               acemq.outbox_add_bytes('', 'order', '<order/>'),
                acemq.outbox_add('', 'q', '1', type => repeat('order', 300))""")
     assert fetch(session, "SELECT count(*) FROM acemq.outbox") == [(6,)]
 

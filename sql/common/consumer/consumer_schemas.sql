@@ -30,14 +30,16 @@ END $$;
 COMMENT ON FUNCTION acemq._is_step_result IS
     'internal: whether a message has been through a step of its routing slip';
 
--- acemq marks its replies, and all that a saga gets from others are replies.  The library for .NET marks
+-- acemq marks its replies, and all that a saga gets from others are replies.  The mark counts only on
+-- the default exchange, because a handler may pass it on to an event.  The library for .NET marks
 -- nothing, and its reply looks like any message that a handler sends to a queue.  What tells them apart
 -- is that our requests of that type name this queue.
 CREATE OR REPLACE FUNCTION acemq._is_reply(subject text, envelope jsonb) RETURNS boolean
     LANGUAGE plpgsql STABLE
 AS $$
 BEGIN
-    RETURN envelope @> '{"is_for_saga": true}' OR jsonb_exists(envelope, 'acemq-is-reply')
+    RETURN envelope @> '{"is_for_saga": true}'
+        OR concat(envelope ->> 'exchange') = '' AND jsonb_exists(envelope, 'acemq-is-reply')
         OR concat(envelope ->> 'exchange', envelope ->> 'reply_to') = ''
            AND envelope ->> 'causation_id' IS NOT NULL
            AND EXISTS (SELECT FROM acemq.reply_queue r
@@ -54,31 +56,43 @@ AS $$
     SELECT (coalesce(m.headers, '{}') || jsonb_build_object(
         'is_for_saga', is_for_saga, 'exchange', m.exchange, 'routing_key', m.routing_key,
         'causation_id', m.causation_id, 'reply_to', m.reply_to,
+        'may_lack_payload', NOT acemq._is_json_type(m.content_type),
         'route_position', m.properties -> 'route_position'))::text
 $$;
 COMMENT ON FUNCTION acemq._schema_envelope IS
     'internal: what _received_refusal() needs to know of a message besides its type and body';
 
 -- `envelope` is a JSON object, which attempt_schema_envelope() describes.  Most messages fit, and do not
--- need it parsed.  A body that is not JSON has no schema.  It is stable, so that it reads with the
--- snapshot of validator_ask().
+-- need it parsed.  The function is stable, so that it reads with the snapshot of validator_ask().
+--
+-- A body that is not JSON has no schema.  JSON that jsonb cannot hold is parked, or goes to a handler of
+-- bytea.  Only if its content type says nothing would a handler of acemq.message get it with a null
+-- payload, so it is refused here.
 CREATE OR REPLACE FUNCTION acemq._received_refusal(
     deploy text, subject text, version integer, body bytea, envelope text)
     RETURNS acemq._refusal LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
-    payload constant jsonb := acemq._schema_payload(body);
+    parsed constant record := acemq._parse_payload(acemq._without_bom(body));
+    payload jsonb := parsed.payload;
+    refusal acemq._refusal;
     validator acemq._validator;
     newest_named integer;
     facts jsonb;
 BEGIN
+    IF payload IS NULL AND NOT (envelope::jsonb @> '{"may_lack_payload": true}'
+                                AND acemq._is_json_document(body)) THEN
+        payload := acemq._schema_payload(body);
+        IF payload IS NULL THEN
+            RETURN NULL;
+        END IF;
+    END IF;
     -- The row as one value would also fetch the large columns, which most messages do not need.
     SELECT * INTO validator FROM acemq._validators() v WHERE v.subject = $2 AND v.version = $3;
     SELECT max(d.version) INTO newest_named FROM acemq.deploy_schema d
     WHERE d.subject = $2 AND d.deploy = $1 AND d.is_named;
-    IF payload IS NULL OR (version > newest_named) IS NOT TRUE
-                          AND acemq._validator_accepts(validator, payload) THEN
+    IF (version > newest_named) IS NOT TRUE AND acemq._validator_accepts(validator, payload) THEN
         RETURN NULL;
     END IF;
 
@@ -86,9 +100,13 @@ BEGIN
     IF acemq._is_reply(subject, facts) OR acemq._is_step_result(facts) THEN
         RETURN NULL;
     END IF;
-    RETURN acemq._schema_verdict(
+    refusal := acemq._schema_verdict(
         subject, version, payload, true, true, newest_named,
         substring(facts ->> 'acemq-oldest-reader' FROM '^[0-9]{1,18}$')::bigint);
+    IF payload IS NULL AND refusal.sqlstate = '22023' THEN
+        refusal.message := format('%s (%s)', refusal.message, parsed.problem);
+    END IF;
+    RETURN refusal;
 END $$;
 COMMENT ON FUNCTION acemq._received_refusal IS
     'internal: why a consumer''s handler must not get a message; null if it may';

@@ -1,4 +1,44 @@
 -- Reading a body as jsonb, for the check against its schema.
+
+-- ---- which bodies are JSON ----
+--
+-- One rule holds for senders and receivers.  A body is JSON if its content type says so.  If that says
+-- nothing, the body is JSON if it parses, and broken JSON if it only begins like an object or array.
+
+-- As content_type_is_json() in core/wire/label.c.
+CREATE OR REPLACE FUNCTION acemq._is_json_type(content_type text) RETURNS boolean
+    LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT coalesce(content_type, '') COLLATE "C" ~* E'^[ \t,;=":]*[^ \t,;=":]*[/+]json([ \t,;=":]|$)'
+$$;
+COMMENT ON FUNCTION acemq._is_json_type IS 'internal: whether a content type says JSON';
+
+-- As content_type_is_generic() there.
+CREATE OR REPLACE FUNCTION acemq._is_generic_type(content_type text) RETURNS boolean
+    LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT lower(substring(coalesce(content_type, '') COLLATE "C" FROM E'^[ \t,;=":]*([^ \t,;=":]*)'))
+           IN ('', 'text/plain', 'application/octet-stream', 'text/x-json', 'application/x-json')
+$$;
+COMMENT ON FUNCTION acemq._is_generic_type IS
+    'internal: whether a content type is missing, or a default that clients also put on JSON';
+
+CREATE OR REPLACE FUNCTION acemq._without_bom(body bytea) RETURNS bytea LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN substr(body, 1, 3) = decode('efbbbf', 'hex') THEN substr(body, 4) ELSE body END
+$$;
+COMMENT ON FUNCTION acemq._without_bom IS 'internal: a body without the byte order mark of UTF-8';
+
+CREATE OR REPLACE FUNCTION acemq._from_first_token(body bytea) RETURNS bytea LANGUAGE sql IMMUTABLE
+AS $$ SELECT ltrim(acemq._without_bom(body), decode('20090d0a', 'hex')) $$;
+COMMENT ON FUNCTION acemq._from_first_token IS
+    'internal: a body without a byte order mark and white space at its beginning';
+
+CREATE OR REPLACE FUNCTION acemq._is_json_document(body bytea) RETURNS boolean LANGUAGE sql IMMUTABLE
+AS $$ SELECT substr(acemq._from_first_token(body), 1, 1) IN (bytea '{', bytea '[') $$;
+COMMENT ON FUNCTION acemq._is_json_document IS
+    'internal: whether a body begins like a JSON object or array';
+
+-- ---- parsing ----
 --
 -- jsonb cannot hold all that JSON allows: U+0000, half of a surrogate pair, a character that the
 -- database's encoding lacks, or a huge exponent.  Each gets a stand-in, so that the rest is checked.
@@ -78,9 +118,7 @@ COMMENT ON FUNCTION acemq._json_has_stand_in IS
 
 CREATE OR REPLACE FUNCTION acemq._schema_payload(body bytea) RETURNS jsonb LANGUAGE plpgsql AS $$
 BEGIN
-    IF substr(body, 1, 3) = decode('efbbbf', 'hex') THEN
-        body := substr(body, 4);
-    END IF;
+    body := acemq._without_bom(body);
     RETURN convert_from(body, 'UTF8')::jsonb;
 EXCEPTION WHEN data_exception OR feature_not_supported OR internal_error THEN
     BEGIN

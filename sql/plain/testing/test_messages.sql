@@ -2,8 +2,7 @@
 
 CREATE OR REPLACE FUNCTION acemq._json_payload(body bytea, content_type text) RETURNS jsonb LANGUAGE plpgsql AS $$
 BEGIN
-    RETURN CASE WHEN lower(btrim(split_part(concat(content_type), ';', 1)) COLLATE "C")
-                     ~ '[/+]json$|^(|text/plain|application/octet-stream|(text|application)/x-json)$'
+    RETURN CASE WHEN acemq._is_json_type(content_type) OR acemq._is_generic_type(content_type)
                 THEN ltrim(convert_from(body, 'UTF8'), chr(65279))::jsonb END;
 EXCEPTION WHEN data_exception THEN
     RETURN NULL;
