@@ -4,7 +4,7 @@
  *
  * The idempotency keys and a stream reader's position are written here, in the
  * handler's transaction.  An error stops the consumer, so no content of a
- * message may raise one.
+ * message may raise one, except by a schema check that exceeds the timeout.
  *
  * A message that is to be parked, rejected or put back needs a rollback and a
  * transaction of its own.  It therefore gets its verdict only as the first of a
@@ -218,7 +218,7 @@ schema_refusal(const Attempt *attempt, WireBytes json, Jsonb *payload)
 
 /* False with a verdict. */
 static bool
-check_content(Attempt *attempt, const Content *content, const char *key)
+check_content(Admission *admission, Attempt *attempt, const Content *content, const char *key)
 {
 	WireBytes json;
 	const char *refusal;
@@ -226,7 +226,11 @@ check_content(Attempt *attempt, const Content *content, const char *key)
 	if (!attempt_check_content(attempt, content, key))
 		return false;
 	json = attempt_json_to_check(attempt, content);
-	refusal = json.data != NULL ? schema_refusal(attempt, json, content->payload) : NULL;
+	if (json.data == NULL)
+		return true;
+	admission->checked_schema = true;
+	handler_session_limit(attempt->consumer->timeout);
+	refusal = schema_refusal(attempt, json, content->payload);
 	if (refusal != NULL)
 		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, refusal);
 	return refusal == NULL;
@@ -255,7 +259,7 @@ admit_first(Admission *admission, Attempt *attempt, Content *content)
 		return;
 	if (!key_in_payload)
 		read_content(admission, attempt, content);
-	(void) check_content(attempt, content, key);
+	(void) check_content(admission, attempt, content, key);
 }
 
 /* The key comes last here, because it cannot be taken back.  To wait for it could block two batches on each other. */
@@ -268,7 +272,7 @@ admit_next(Admission *admission, Attempt *attempt, Content *content)
 		return false;
 	read_content(admission, attempt, content);
 	key = attempt_key(attempt, content);
-	if (!check_content(attempt, content, key))
+	if (!check_content(admission, attempt, content, key))
 		return false;
 	if (key != NULL && !record_key(admission, attempt, key, false) && attempt->verdict != VERDICT_DUPLICATE)
 		return false;

@@ -58,7 +58,7 @@ typedef struct Run
 	Content content; /* of the message that was admitted last */
 	Attempt *called; /* the one for which a handler of single messages is called */
 	Datum argument;  /* of that call */
-	int position;    /* of that message among several, from 1; 0 outside their calls */
+	int position;    /* of the message among several that is being admitted or called, from 1; or 0 */
 	OutboxContext inherited;
 	bool in_handler;
 	bool needs_read_committed; /* nothing has run, because the transaction has another level */
@@ -232,6 +232,7 @@ extend(Run *run)
 	int count = list_length(batch->attempts);
 	MemoryContext caller;
 	Attempt *attempt;
+	bool is_admitted;
 
 	if (count >= Min(batch->njobs, consumer->batch_size) || !commits(run->attempt->verdict))
 		return NULL;
@@ -241,7 +242,10 @@ extend(Run *run)
 	batch->attempts = lappend(batch->attempts, attempt);
 	MemoryContextSwitchTo(caller);
 
-	if (admit_next(&run->admission, attempt, &run->content))
+	run->position = count + 1;
+	is_admitted = admit_next(&run->admission, attempt, &run->content);
+	run->position = 0;
+	if (is_admitted)
 		return attempt;
 	batch->attempts = list_truncate(batch->attempts, count);
 	return NULL;
@@ -465,9 +469,10 @@ examine_consumer(const Run *run, const ErrorData *error, FailureFacts *facts)
 {
 	Run again = {run->batch, run->attempt};
 	bool stalls_saga = saga_note_error(error);
+	bool check_timed_out = run->admission.checked_schema && error->sqlerrcode == ERRCODE_QUERY_CANCELED;
 	const ErrorData *problem = error;
 
-	if ((run->in_handler || run->admission.ran_user_code) &&
+	if ((run->in_handler || run->admission.ran_user_code || check_timed_out) &&
 	    (error->sqlerrcode != ERRCODE_ACEMQ_KEY_FILE || stalls_saga))
 	{
 		definition_forget();
