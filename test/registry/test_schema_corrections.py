@@ -63,6 +63,48 @@ def test_data_that_is_named_like_an_annotation_counts(module_db, before, after):
     assert refusal(module_db, subject, 1, after)[0] == "23505"
 
 
+def homes(schema):
+    """Files that apply this schema by a reference, or hold it as a component."""
+    def component(name, ref="Order"):
+        return {"$ref": f"#/components/schemas/{ref}", "components": {"schemas": {"Order": {}, name: schema}}}
+
+    names = "Order", "description", "properties", "enum"
+    return {**{f"component {name}": component(name, name) for name in names},
+            **{f"unused component {name}": component(name, "Order") for name in names[1:]},
+            "escaped": component("a/b c", "a~1b%20c"),
+            "chain": {"items": {"$ref": "#/x/0"}, "x": [{"$ref": "#/y/title"}], "y": {"title": schema}},
+            "message": {"$ref": "#/messages/paid/payload", "messages": {"paid": {"payload": schema}}},
+            "anchor": {"$ref": "#line", "x": {"y": schema | {"$anchor": "line"}}},
+            "dynamic": {"$dynamicRef": "#/x", "x": schema},
+            "bundled": {"$ref": "urn:inner", "$defs": {"inner": {"$id": "urn:inner", "$ref": "#/x", "x": schema}}},
+            "default": {"$ref": "#/default", "default": schema},
+            "example": {"$ref": "#/examples/0", "examples": [schema]}}
+
+
+def line(text="teh line", kind="string", value="a"):
+    return {"description": text, "properties": {"description": {"type": kind, "title": text},
+                                                "state": {"enum": [{"description": value}]}}}
+
+
+@pytest.mark.parametrize("home", homes({}))
+def test_only_annotations_may_change_wherever_a_schema_stands(module_db, home):
+    first = register(module_db, home, 1, homes(line())[home])
+    assert register(module_db, home, 1, homes(line("the line"))[home]) == first
+    for changed in line(kind="integer"), line(value="b"), line() | {"properties": {}}, line() | {"required": ["a"]}:
+        assert refusal(module_db, home, 1, homes(changed)[home])[0] == "23505", changed
+
+
+@pytest.mark.parametrize("file", [
+    lambda schema: {"$ref": "#/$defs/a/const", "$defs": {"a": {"const": schema}}},
+    lambda schema: {"type": "object", "x-sample": schema},
+    lambda schema: {"$ref": "#/x/a", "x": {"a": {}, "b": schema}},
+    lambda schema: {"const": {"components": {"schemas": {"a": schema}}}}], ids=["const", "alone", "beside", "within"])
+def test_what_may_be_data_has_no_annotations(module_db, file):
+    subject = json.dumps(file({}))
+    register(module_db, subject, 1, file({"description": "a"}))
+    assert refusal(module_db, subject, 1, file({"description": "b"}))[0] == "23505"
+
+
 def test_the_annotations_of_other_formats_count(module_db):
     call(module_db, "schema_register_as", "avro", 1, "avro", '{"type": "int", "title": "a"}')
     error = error_of(call, module_db, "schema_register_as", "avro", 1, "avro", '{"type": "int", "title": "b"}')

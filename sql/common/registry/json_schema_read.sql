@@ -337,6 +337,12 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._json_uses IS 'internal: the references in a part';
 
+-- 7 for http://json-schema.org/draft-07/schema, and 2020 for .../draft/2020-12/schema.
+CREATE OR REPLACE FUNCTION acemq._json_draft(root jsonb) RETURNS integer LANGUAGE sql IMMUTABLE AS $$
+    SELECT substring(root ->> '$schema' FROM 'json-schema[.]org/draft[-/]0{0,1}([0-9]{1,4})')::integer
+$$;
+COMMENT ON FUNCTION acemq._json_draft IS 'internal: the draft that a JSON schema names, or null';
+
 CREATE OR REPLACE FUNCTION acemq._json_file(definition text) RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
     content constant jsonb := acemq._file_content(definition);
@@ -349,8 +355,7 @@ BEGIN
         -- What jsonb cannot hold gets the same stand-ins as in a payload.
         root := acemq._schema_payload(convert_to(definition, 'UTF8'));
     END IF;
-    -- 7 in http://json-schema.org/draft-07/schema, and 2020 in .../draft/2020-12/schema
-    draft := substring(root ->> '$schema' FROM 'json-schema[.]org/draft[-/]0{0,1}([0-9]{1,4})')::integer;
+    draft := acemq._json_draft(root);
     IF root IS NULL THEN
         RAISE program_limit_exceeded USING MESSAGE = 'jsonb cannot hold it', HINT = 'Make it smaller.';
     ELSIF draft < 4 THEN
