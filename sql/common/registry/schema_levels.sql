@@ -11,6 +11,16 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._schema_level_named IS 'internal: a checked level, in lower case';
 
+CREATE OR REPLACE FUNCTION acemq._level_is_backward(level text) RETURNS boolean LANGUAGE sql IMMUTABLE
+AS $$ SELECT level IN ('backward', 'backward_transitive', 'full', 'full_transitive') $$;
+COMMENT ON FUNCTION acemq._level_is_backward IS
+    'internal: whether a level promises that a reader takes the data of the previous version';
+
+CREATE OR REPLACE FUNCTION acemq._level_is_transitive(level text) RETURNS boolean LANGUAGE sql IMMUTABLE
+AS $$ SELECT level IN ('backward_transitive', 'forward_transitive', 'full_transitive') $$;
+COMMENT ON FUNCTION acemq._level_is_transitive IS
+    'internal: whether a level compares with all earlier versions, and not only with the latest';
+
 CREATE OR REPLACE FUNCTION acemq._json_try(definition text, OUT parts jsonb, OUT problem text)
     LANGUAGE plpgsql
 AS $$
@@ -45,9 +55,10 @@ CREATE OR REPLACE FUNCTION acemq._schema_problems(
 AS $$
 DECLARE
     is_json constant boolean := acemq._is_json_schema(format);
+    is_transitive constant boolean := acemq._level_is_transitive(level);
     directions constant text[] := ARRAY[
-        CASE WHEN level NOT LIKE 'forward%' THEN 'new reader, old data: ' END,
-        CASE WHEN level NOT LIKE 'backward%' THEN 'old reader, new data: ' END];
+        CASE WHEN acemq._level_is_backward(level) THEN 'new reader, old data: ' END,
+        CASE WHEN acemq._level_is_forward(level) THEN 'old reader, new data: ' END];
     latest acemq.schema_registry;
     old acemq.schema_registry;
     new_json record;
@@ -73,8 +84,8 @@ BEGIN
         RETURN;
     END IF;
     FOR old IN SELECT * FROM acemq._current_schemas(subject)
-               WHERE level LIKE '%transitive' AND schema_version <= latest.schema_version
-               UNION ALL SELECT latest.* WHERE level NOT LIKE '%transitive' LOOP
+               WHERE is_transitive AND schema_version <= latest.schema_version
+               UNION ALL SELECT latest.* WHERE NOT is_transitive LOOP
         IF is_json AND acemq._is_json_schema(old.format) THEN
             old_json := acemq._json_try(old.definition);
             RETURN QUERY
