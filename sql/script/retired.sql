@@ -39,6 +39,7 @@ AS $$
         '_json_part(jsonb, integer, text)',
         '_json_target(jsonb, text)',
         '_json_test(jsonb, jsonb, text)',
+        '_json_try(text)',
         '_json_union_as_meant(jsonb, jsonb, text)',
         '_missing_program_grants()',
         '_note_progress()',

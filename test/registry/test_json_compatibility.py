@@ -1,5 +1,6 @@
 """Compatibility levels for JSON schemas."""
 
+import contextlib
 import itertools
 import json
 
@@ -121,6 +122,23 @@ def test_shared_definitions_are_compared_once(module_db):
     assert problems(module_db, shared({}), shared({"added": "string"}), "full") == []
     found = problems(module_db, shared({"n": "number"}), shared({"n": "integer"}), "backward")
     assert found and all(path.endswith(".n") for path, _ in found)
+
+
+def test_what_earlier_versions_share_with_a_new_one_is_not_read_again(module_db):
+    def version(added):
+        shared_fields = {f"field_{n}": {"maxLength": n} for n in range(40)}
+        return thing(lines={"items": thing(**shared_fields, **{f"added_{n}": "string" for n in range(added)})})
+
+    def schemas_read(*earlier):
+        subject = registered(module_db, *earlier)
+        module_db.sql("SELECT acemq.schema_set_compatibility(%s, 'full_transitive')", (subject,))
+        calls = "SELECT coalesce(pg_stat_get_xact_function_calls('acemq._json_modern'::regproc), 0)"
+        with contextlib.closing(module_db.connect(options="-c track_functions=pl")) as session:
+            fetch(session, REGISTER, (subject, 9, json.dumps(version(9))))
+            return fetch(session, calls)[0][0]
+
+    after_one = schemas_read(version(0))
+    assert after_one > 40 > schemas_read(*map(version, range(5))) - after_one
 
 
 def test_too_much_work_is_refused(module_db):

@@ -33,6 +33,27 @@ def test_the_path_and_the_walker_give_the_verdict_of_jsonschema(module_db, by_si
     assert min(seen[True], seen[False]) > seen.total() / 12, seen
 
 
+def test_the_parts_of_another_version_do_not_change_how_a_schema_is_read(module_db, by_size):
+    query = """SELECT acemq._json_try(%(old)s, known) IS NOT DISTINCT FROM acemq._json_try(%(old)s, NULL), known <> '{}'
+               FROM acemq._json_known_parts(%(new)s, acemq._json_parts(%(new)s)) known"""
+    shared = {"properties": {"a": {"$ref": "#/$defs/a"}, "b": {"dependentRequired": {"x": ["y"]}},
+                             "c": {"items": [{"type": "null"}], "additionalItems": {"type": "string"}},
+                             "d": {"nullable": True, "properties": {"e": {"const": 1}}}}, "$defs": {"a": {}}}
+    pairs = [(shared | {"$schema": "http://json-schema.org/draft-07/schema#"}, shared),
+             (shared | {"$defs": {"a": {"discriminator": {"mapping": {"b": "#/b"}}}}}, shared),
+             (shared | {"$defs": {}}, shared), ({"items": {"items": [{"type": "null"}]}}, shared)]
+    for seed in range(by_size(gate=30, release=500, long=5000)):
+        chance = random.Random(seed)
+        old = root_schema(chance)
+        pairs.append((old, changed(chance, old)))
+    with_known_parts = 0
+    for old, new in pairs:
+        ((is_same, has_known_parts),) = module_db.sql(query, {"old": json.dumps(old), "new": json.dumps(new)})
+        assert is_same, (old, new)
+        with_known_parts += has_known_parts
+    assert with_known_parts > len(pairs) / 3
+
+
 def test_no_accepted_change_has_a_counterexample(module_db, by_size):
     session = module_db.connect(autocommit=True)
     seen = collections.Counter()

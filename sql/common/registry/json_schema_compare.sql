@@ -326,9 +326,11 @@ END $$;
 COMMENT ON FUNCTION acemq._json_union_gaps IS 'internal: _json_gaps() for a reader''s union';
 
 -- The writer's references get other names if they lead to a change, at any distance.  Then one set of
--- parts serves both schemas, and parts that look equal are equal.
+-- parts serves both schemas, and parts that look equal are equal.  The second setting lowers the
+-- estimate for which the hash table of the recursion is allocated.
 CREATE OR REPLACE FUNCTION acemq._json_problems(writer jsonb, reader jsonb)
-    RETURNS TABLE (path text, problem text) LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan
+    RETURNS TABLE (path text, problem text) LANGUAGE plpgsql
+    SET plan_cache_mode = force_generic_plan SET recursive_worktable_factor = 0.001
 AS $$
 DECLARE
     changed constant text[] := ARRAY(

@@ -170,7 +170,7 @@ BEGIN
         -- The target is somewhere in this file, and so may change whenever the file does.
         RETURN jsonb_set('{"$open": true}' || acemq._json_unknown(
             format('the target of "%s" at %s depends on the way to it', keyword, at), 'Use "$ref".'),
-            '{$unknown, file}', to_jsonb(hashtextextended(file::text, 0)));
+            '{$unknown, file}', to_jsonb(hashtextextended((file - 'known')::text, 0)));
     ELSIF target IS NULL THEN
         PERFORM acemq._json_invalid(place, 'is referred to, but does not exist');
     END IF;
@@ -283,8 +283,12 @@ DECLARE
     expected text;
     part jsonb := jsonb '{}';
     refs jsonb := jsonb '[]';
+    known constant jsonb :=
+        CASE WHEN jsonb_exists(file, 'known') THEN file #> ARRAY['known', concat(draft, s)] END;
 BEGIN
-    IF jsonb_typeof(s) = 'boolean' THEN
+    IF known IS NOT NULL THEN
+        RETURN known;
+    ELSIF jsonb_typeof(s) = 'boolean' THEN
         RETURN CASE s WHEN 'true' THEN part ELSE s END;
     ELSIF jsonb_typeof(s) <> 'object' THEN
         PERFORM acemq._json_invalid(at, 'must be a schema, which is an object or a boolean');
@@ -307,7 +311,7 @@ BEGIN
             refs := refs || acemq._json_reference(file, at, keyword, value #>> '{}');
         ELSIF keyword = 'additionalProperties' AND value IN ('true', '{}') THEN
             part['$rest'] := value;
-        -- _json_parts() reads the definitions of the root.  Others are read here, for their mistakes.
+        -- _json_file_parts() reads the root's definitions.  Others are read here, for their mistakes.
         ELSIF kind <> 'note' OR acemq._json_holds_names(keyword) AND at <> '#' THEN
             value := acemq._json_keyword_value(file, at || '/' || keyword, keyword, value);
             IF value IS NOT NULL AND kind <> 'note' THEN
@@ -326,13 +330,21 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._json_part IS 'internal: a JSON schema as a part; raises AQ009 if it is invalid';
 
--- A property or a constant may be named "$use" too, but only a part has a place there.
+-- A property or a constant may be named "$use" too, but only a part has a place there.  So the quick
+-- search by jsonpath can only tell where there is none.
 CREATE OR REPLACE FUNCTION acemq._json_uses(part jsonb) RETURNS SETOF text LANGUAGE plpgsql ROWS 10
 AS $$
+DECLARE
+    any_use constant jsonpath := jsonpath 'strict $.**."$use"';
 BEGIN
+    IF NOT jsonb_path_exists(part, any_use) THEN
+        RETURN;
+    END IF;
     RETURN QUERY
     WITH RECURSIVE inner_parts (s) AS (
-        SELECT $1 UNION ALL SELECT child FROM inner_parts, acemq._json_children(s))
+        SELECT $1
+        UNION ALL
+        SELECT child FROM inner_parts, acemq._json_children(s) WHERE jsonb_path_exists(child, any_use))
     SELECT s ->> '$use' FROM inner_parts WHERE jsonb_exists(s, '$use');
 END $$;
 COMMENT ON FUNCTION acemq._json_uses IS 'internal: the references in a part';
@@ -367,13 +379,11 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._json_file IS 'internal: a parsed JSON schema, with its draft and its ids';
 
--- Raises AQ009 for a text that is no JSON Schema, 0A000 for one that we cannot read, and an error of
--- class 54 for one that is too large or deep.
-CREATE OR REPLACE FUNCTION acemq._json_parts(definition text) RETURNS jsonb
+-- The file may have a member "known", which is a result of _json_known_parts().
+CREATE OR REPLACE FUNCTION acemq._json_file_parts(file jsonb) RETURNS jsonb
     LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off
 AS $$
 DECLARE
-    file constant jsonb := acemq._json_file(definition);
     root constant jsonb := file -> 'root';
     wanted text[] := ARRAY['#'];
     parts jsonb := jsonb '{}';
@@ -399,5 +409,15 @@ BEGIN
     END IF;
     parts['#'] := acemq._json_with_subclasses(parts -> '#', root, '#');
     RETURN parts;
+END $$;
+COMMENT ON FUNCTION acemq._json_file_parts IS 'internal: _json_parts() for a file that has been parsed';
+
+-- Raises AQ009 for a text that is no JSON Schema, 0A000 for one that we cannot read, and an error of
+-- class 54 for one that is too large or deep.
+CREATE OR REPLACE FUNCTION acemq._json_parts(definition text) RETURNS jsonb
+    LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off
+AS $$
+BEGIN
+    RETURN acemq._json_file_parts(acemq._json_file(definition));
 END $$;
 COMMENT ON FUNCTION acemq._json_parts IS 'internal: a JSON schema in the form that the registry works on';

@@ -69,7 +69,8 @@ BEGIN
     IF NOT EXISTS (SELECT FROM unnest('{$id, id, $anchor, $dynamicAnchor}'::text[]) k,
                                jsonb_path_query(root, format('strict $.**."%s"', k)::jsonpath) id
                    WHERE jsonb_typeof(id) = 'string' AND id IS DISTINCT FROM root -> '$id') THEN
-        root := '{}';
+        RETURN jsonb_build_array(jsonb_build_object('uri', root_uri, 'place', '#'),
+                                 jsonb_build_object('uri', split_part(root_uri, '#', 1), 'place', '#'));
     END IF;
     RETURN (
         WITH RECURSIVE found (place, s, base, is_schema) AS (

@@ -21,17 +21,6 @@ AS $$ SELECT level IN ('backward_transitive', 'forward_transitive', 'full_transi
 COMMENT ON FUNCTION acemq._level_is_transitive IS
     'internal: whether a level compares with all earlier versions, and not only with the latest';
 
-CREATE OR REPLACE FUNCTION acemq._json_try(definition text, OUT parts jsonb, OUT problem text)
-    LANGUAGE plpgsql
-AS $$
-BEGIN
-    parts := acemq._json_parts(definition);
-EXCEPTION WHEN SQLSTATE 'AQ009' OR program_limit_exceeded OR feature_not_supported THEN
-    problem := CASE SQLSTATE WHEN 'AQ009' THEN 'not a valid JSON Schema: '
-                             ELSE 'cannot decide, because ' END || SQLERRM;
-END $$;
-COMMENT ON FUNCTION acemq._json_try IS 'internal: the parts of a JSON schema, or why it has none';
-
 -- Of several rows of a JSON version, the last one counts.  Messages refer to other rows by their ids.
 CREATE OR REPLACE FUNCTION acemq._current_schemas(subject text) RETURNS SETOF acemq.schema_registry
     LANGUAGE plpgsql ROWS 10
@@ -63,9 +52,10 @@ DECLARE
     old acemq.schema_registry;
     new_json record;
     old_json record;
+    known jsonb;
 BEGIN
     IF is_json THEN
-        new_json := acemq._json_try(definition);
+        new_json := acemq._json_try(definition, NULL);
         RETURN QUERY SELECT NULL::integer, '$', new_json.problem, NULL WHERE new_json.parts IS NULL;
     ELSIF lower(format COLLATE "C") = 'avro' THEN
         RETURN QUERY SELECT NULL::integer, a.path, a.problem, a.hint
@@ -87,7 +77,8 @@ BEGIN
                WHERE is_transitive AND schema_version <= latest.schema_version
                UNION ALL SELECT latest.* WHERE NOT is_transitive LOOP
         IF is_json AND acemq._is_json_schema(old.format) THEN
-            old_json := acemq._json_try(old.definition);
+            known := coalesce(known, acemq._json_known_parts(definition, new_json.parts));
+            old_json := acemq._json_try(old.definition, known);
             RETURN QUERY
             SELECT old.schema_version, '$', old_json.problem, NULL WHERE old_json.parts IS NULL
             UNION ALL
@@ -188,7 +179,7 @@ BEGIN
     ORDER BY schema_version DESC, id DESC LIMIT 1;
     -- A first version may have either format.  One that is invalid gets the errors of the likelier.
     IF NOT FOUND THEN
-        format := CASE WHEN (acemq._json_try(definition COLLATE "default")).problem IS NULL
+        format := CASE WHEN (acemq._json_try(definition COLLATE "default", NULL)).problem IS NULL
                          OR definition COLLATE "C" ~ '"(properties|required|[$]schema)" *:'
                         AND definition COLLATE "C" !~ '"fields"' THEN 'json-schema' ELSE 'avro' END;
     END IF;

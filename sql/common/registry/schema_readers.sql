@@ -13,6 +13,7 @@ DECLARE
     oldest integer := entry.schema_version;
     earlier acemq.schema_registry;
     writer jsonb;
+    known jsonb;
     reader jsonb;
 BEGIN
     FOR earlier IN
@@ -20,9 +21,12 @@ BEGIN
         WHERE schema_version < entry.schema_version AND acemq._is_json_schema(format)
         ORDER BY schema_version DESC
     LOOP
-        writer := coalesce(writer, (acemq._json_try(entry.definition COLLATE "default")).parts);
-        EXIT WHEN writer IS NULL;
-        reader := (acemq._json_try(earlier.definition COLLATE "default")).parts;
+        IF writer IS NULL THEN
+            writer := (acemq._json_try(entry.definition COLLATE "default", NULL)).parts;
+            EXIT WHEN writer IS NULL;
+            known := acemq._json_known_parts(entry.definition COLLATE "default", writer);
+        END IF;
+        reader := (acemq._json_try(earlier.definition COLLATE "default", known)).parts;
         IF reader IS NOT NULL AND EXISTS (SELECT FROM acemq._json_problems(writer, reader)
                                           WHERE NOT acemq._is_undecided(problem)) THEN
             RETURN oldest;
