@@ -1,7 +1,4 @@
-"""The application of dev/demo: one route, which acemq-relay posts messages to.
-
-May depend on: test/lib.
-"""
+"""The application of dev/demo: one route, which acemq-relay posts messages to."""
 
 import base64
 import contextlib

@@ -1,8 +1,6 @@
 /*
  * lastval.h
  *		Keep lastval() for a writer whose trigger adds a message, which takes an id from a sequence.
- *
- * May depend on: our_table.h.
  */
 #ifndef ACEMQ_LASTVAL_H
 #define ACEMQ_LASTVAL_H

@@ -1,7 +1,4 @@
-"""Endpoints, beside mq-bridge, which posts the bare payloads of a queue and has no database, signature or keys.
-
-May depend on: stage.py, figures.py, distance.py, test/lib.
-"""
+"""Endpoints, beside mq-bridge, which posts the bare payloads of a queue and has no database, signature or keys."""
 
 import base64
 import contextlib

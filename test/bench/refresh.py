@@ -1,7 +1,4 @@
-"""A view's long jobs: a refresh against the calls that read all rows, and a fresh change behind a shared parent.
-
-May depend on: stage.py, figures.py, views.py, test/lib.
-"""
+"""A view's long jobs: a refresh against the calls that read all rows, and a fresh change behind a shared parent."""
 
 import concurrent.futures
 import contextlib

@@ -1,7 +1,4 @@
-"""What triggers and state_send_all() cost, against a trigger of the same install that only calls outbox_add().
-
-May depend on: stage.py, figures.py, test/lib.
-"""
+"""What triggers and state_send_all() cost, against a trigger of the same install that only calls outbox_add()."""
 
 import functools
 import time

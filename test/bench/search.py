@@ -1,7 +1,4 @@
-"""The first load of a search index as docs/views/search.md does it, beside a loop that posts a file.
-
-May depend on: stage.py, figures.py, views.py, test/lib.
-"""
+"""The first load of a search index as docs/views/search.md does it, beside a loop that posts a file."""
 
 import functools
 import itertools

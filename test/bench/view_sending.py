@@ -1,7 +1,4 @@
-"""The instructions that sending the rows of a view costs a backend, for each of the senders.
-
-May depend on: stage.py, figures.py, callgrind.py, views.py, test/lib.
-"""
+"""The instructions that sending the rows of a view costs a backend, for each of the senders."""
 
 import contextlib
 from collections.abc import Iterator

@@ -1,7 +1,4 @@
-"""What state_define() costs: for its writers, and for a whole system that keeps a copy.
-
-May depend on: stage.py, figures.py, callgrind.py, test/lib.
-"""
+"""What state_define() costs: for its writers, and for a whole system that keeps a copy."""
 
 import contextlib
 import functools

@@ -1,7 +1,4 @@
-"""The error of a statement that must fail.
-
-May depend on: nothing of ours.
-"""
+"""The error of a statement that must fail."""
 
 import psycopg2
 import pytest

@@ -1,7 +1,4 @@
-"""A throwaway node of OpenSearch or Elasticsearch, and the program of examples/consumers/search.
-
-May depend on: processes.py, pins.py, checks.py, manual.py, pika.
-"""
+"""A throwaway node of OpenSearch or Elasticsearch, and the program of examples/consumers/search."""
 
 import contextlib
 import http.client

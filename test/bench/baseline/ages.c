@@ -2,8 +2,6 @@
  * ages.c
  *		How old the messages of a queue are at their delivery.  Each body is a JSON string
  *		that begins with the time of its making, in seconds since 1970.
- *
- * May depend on: bench.h.
  */
 #include "bench.h"
 

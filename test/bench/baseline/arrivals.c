@@ -2,8 +2,6 @@
  * arrivals.c
  *		A publisher of independent messages, which come at random times.  Those are the same
  *		in each run.  Each body is a JSON string that begins with the time of its publication.
- *
- * May depend on: bench.h.
  */
 #include "bench.h"
 
