@@ -8,7 +8,7 @@
 #include "base/acemq.h"
 
 /* Unless it `sends`, it only serves consumers. */
-extern bool service_run(bool sends, int poll_ms, int lease_ms, bool wants_hints);
-extern bool service_check(void);
+[[nodiscard]] extern bool service_run(bool sends, int poll_ms, int lease_ms, bool wants_hints);
+[[nodiscard]] extern bool service_check(void);
 
 #endif /* ACEMQ_SERVICE_H */

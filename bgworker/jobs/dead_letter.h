@@ -10,7 +10,7 @@
 #include "utils/array.h"
 
 /* In a transaction with a snapshot.  False if the consumer keeps its dead letters in queues, or has been dropped. */
-extern bool dead_letter_add(const Copy *letter);
+[[nodiscard]] extern bool dead_letter_add(const Copy *letter);
 
 /* In a handler's transaction that has written these idempotency keys: delete the consumer's rows that have them. */
 extern void dead_letter_settle(const char *consumer, ArrayBuildState *keys);

@@ -18,7 +18,7 @@ extern const StoreTable store_consumer_position;
  * of another epoch: the message is a duplicate.  Needs an active snapshot, and no
  * privilege.
  */
-extern bool stream_position_advance(const JobHeader *job);
+[[nodiscard]] extern bool stream_position_advance(const JobHeader *job);
 
 /* Stop the reader before the job's message, until it is resumed or seeks. */
 extern void stream_position_halt(const JobHeader *job, const char *error);

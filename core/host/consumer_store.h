@@ -18,15 +18,15 @@
 #include "access/xlogdefs.h"
 
 /* Run `work` in a transaction.  With STORE_FAILED, *error says why.  `activity` is for pg_stat_activity. */
-extern StoreResult consumer_store_transact(void (*work)(void *), void *argument, const char *activity,
-                                           const char **error);
+[[nodiscard]] extern StoreResult consumer_store_transact(void (*work)(void *), void *argument, const char *activity,
+                                                         const char **error);
 
 /* Replace a stream reader's relative starting point.  False if that could not be written. */
-extern bool consumer_store_pin(const JobHeader *job, const char *start);
+[[nodiscard]] extern bool consumer_store_pin(const JobHeader *job, const char *start);
 
 /* Call acemq._consumer_prefetch().  With STORE_DONE, *chosen is its result. */
-extern StoreResult consumer_store_prefetch(const ConsumerSpec *definition, int most_requeued, int *chosen,
-                                           const char **error);
+[[nodiscard]] extern StoreResult consumer_store_prefetch(const ConsumerSpec *definition, int most_requeued, int *chosen,
+                                                         const char **error);
 
 /* Flush the commits of all results so far, and return a position past them. */
 extern XLogRecPtr consumer_store_flush(void);

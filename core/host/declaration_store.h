@@ -64,7 +64,7 @@ extern void declarations_init(void (*changed)(void));
  * snapshot can see, and of every hold if a declaration may have been `repeated`.
  * True if that transaction may not have committed yet.
  */
-extern bool declarations_check(bool repeated);
+[[nodiscard]] extern bool declarations_check(bool repeated);
 
 /*
  * Neither is called inside a transaction, and both bring holds.h up to date.  The requests are allocated in their
@@ -72,7 +72,7 @@ extern bool declarations_check(bool repeated);
  * With SCOPE_ALL they begin with those that look for the witnesses: see sql/common/topology/broker_loss.sql.
  */
 extern DeclarationsResult declarations_load(TopologyRequests *requests, DeclarationScope scope, const char *awaited);
-extern DeclarationsResult declarations_record(const TopologyRequests *requests);
+[[nodiscard]] extern DeclarationsResult declarations_record(const TopologyRequests *requests);
 /* Note that the broker has none of the witnesses.  Not inside a transaction either. */
 extern DeclarationsResult declarations_record_broker_loss(void);
 /* The same for what a request has expected, which also updates holds.h: see sql/common/topology/expected.sql. */

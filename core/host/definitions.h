@@ -60,7 +60,7 @@ typedef struct Definitions
 } Definitions;
 
 /* In a transaction of its own.  False if the tables cannot be read now. */
-extern bool definitions_read(Definitions *definitions);
+[[nodiscard]] extern bool definitions_read(Definitions *definitions);
 
 /* Copy text of the database encoding, cut to fit. */
 static inline void

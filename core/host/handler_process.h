@@ -28,7 +28,7 @@ extern TimestampTz processes_gather_until(const Delivery *delivery, TimestampTz 
 #define ENDPOINT_ROLE ((Oid) 1)
 
 /* NULL if there is no room for it.  It takes jobs at once. */
-extern HandlerProcess *process_start(Oid role, int position);
+[[nodiscard]] extern HandlerProcess *process_start(Oid role, int position);
 /* Make it exit, cancelling the job that it is running.  Its results are lost. */
 extern void process_dismiss(HandlerProcess *process);
 /* Ask the postmaster whether it has exited. */

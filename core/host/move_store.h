@@ -11,6 +11,6 @@
 #include "definitions.h"
 
 /* The result of acemq._consumer_move(); false if the database has failed. */
-extern bool move_store_advance(const ConsumerSpec *definition, bool finish);
+[[nodiscard]] extern bool move_store_advance(const ConsumerSpec *definition, bool finish);
 
 #endif /* ACEMQ_MOVE_STORE_H */

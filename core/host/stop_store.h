@@ -24,6 +24,6 @@
 extern void stop_store_add(const pg_uuid_t *consumer, uint32 generation, const char *stop);
 
 /* Remove a message from acemq.consumer.skips.  If it is not there, this returns false or the transaction fails. */
-extern bool stop_store_use_skip(const pg_uuid_t *consumer, const char *message);
+[[nodiscard]] extern bool stop_store_use_skip(const pg_uuid_t *consumer, const char *message);
 
 #endif /* ACEMQ_STOP_STORE_H */

@@ -94,8 +94,8 @@ extern TimestampTz publisher_unconfirmed_since(const Publisher *publisher);
 /* The channel for such a message; 0: none is free now. */
 extern int publisher_choose_channel(Publisher *publisher, const char *exchange, const char *routing_key, Doubt doubt);
 /* As broker_publish(), except that an outcome follows BROKER_SENT only, and always. */
-extern BrokerPublish publisher_send(Publisher *publisher, int channel, const BrokerMessage *message, void *token,
-                                    BrokerError *error);
+[[nodiscard]] extern BrokerPublish publisher_send(Publisher *publisher, int channel, const BrokerMessage *message,
+                                                  void *token, BrokerError *error);
 
 /* The exchange has taken a message, or was declared, since the main channel was opened. */
 extern bool publisher_is_proven(Publisher *publisher, const char *exchange);

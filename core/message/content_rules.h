@@ -33,8 +33,8 @@ extern void content_open(const Received *message, Content *content);
 extern void content_parse(const Received *message, Content *content);
 
 /* Decompress a body within the limits, and for JSON also convert it to UTF-8.  Return NULL, or the problem. */
-extern const char *content_unpack(const Received *message, WireBytes *bytes, bool *too_large);
-extern const char *content_decode_json(const Received *message, WireBytes *bytes, bool *too_large);
+[[nodiscard]] extern const char *content_unpack(const Received *message, WireBytes *bytes, bool *too_large);
+[[nodiscard]] extern const char *content_decode_json(const Received *message, WireBytes *bytes, bool *too_large);
 
 /* Add the message's content type and encoding to content->problem, if there is one. */
 extern void content_name_labels(const Received *message, Content *content);

@@ -18,10 +18,10 @@ typedef enum Expansion
 } Expansion;
 
 /* Decompress *body to at most `limit` bytes. */
-extern Expansion decode_compression(const Received *message, WireBytes *body, int limit);
+[[nodiscard]] extern Expansion decode_compression(const Received *message, WireBytes *body, int limit);
 
 /* Convert *body to UTF-8.  Returns NULL, or the name of the charset in which it is invalid. */
-extern const char *decode_charset(const Received *message, WireBytes *body);
+[[nodiscard]] extern const char *decode_charset(const Received *message, WireBytes *body);
 
 /* For a decoded body that is not JSON: a likely cause that a parser would not name, or NULL. */
 extern const char *decode_diagnose(const Received *message, WireBytes body);

@@ -68,7 +68,7 @@ extern WireBytes received_field_text(const WireField *field);
 extern int64 received_integer(const Received *message, const char *header, int64 fallback);
 
 /* Decimal digits, perhaps after a minus sign. */
-extern bool received_parse_integer(WireBytes text, int64 *value);
+[[nodiscard]] extern bool received_parse_integer(WireBytes text, int64 *value);
 
 extern bool received_is_expired(const Received *message, TimestampTz time);
 

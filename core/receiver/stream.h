@@ -19,19 +19,19 @@ extern void stream_add_offset(const StreamPosition *position, WireTable *argumen
  * they mean now: the job's offset, or the present time if it has none.  False if
  * that could not be written, or the starting time has not come.
  */
-extern bool stream_pin_start(const StreamPosition *position, const JobHeader *job);
+[[nodiscard]] extern bool stream_pin_start(const StreamPosition *position, const JobHeader *job);
 
 /*
  * Call once subscribed, if no message has come.  The stream may be empty, and "last"
  * then means everything from now on.  Otherwise the first message corrects this.
  */
-extern bool stream_pin_last(const StreamPosition *position, JobHeader job, TimestampTz asked_at);
+[[nodiscard]] extern bool stream_pin_last(const StreamPosition *position, JobHeader job, TimestampTz asked_at);
 
 /* Would a second subscription begin at the same message?  Not after "next", which is pinned only to the second. */
 extern bool stream_start_is_repeatable(const StreamPosition *position);
 
 /* Why the first message after attaching shows that the reader must not go on; NULL if it may. */
-extern const char *stream_check_first(const StreamPosition *position, const JobHeader *job);
+[[nodiscard]] extern const char *stream_check_first(const StreamPosition *position, const JobHeader *job);
 
 /* The problem of a reader whose stored message is not in the stream. */
 extern const char *stream_lacks_position(const StreamPosition *position);

@@ -25,12 +25,14 @@ extern Subscription *subscription_open(BrokerConn *conn, const ConsumerSpec *def
  * Inspect the queue and declare its .dlq and .parked; start to consume.  Call
  * either again in each step while it is BROKER_PENDING.
  */
-extern BrokerRequest subscription_preflight(Subscription *subscription, BrokerDenial *denial, StepClock *clock);
-extern BrokerRequest subscription_consume(Subscription *subscription, int prefetch, const WireTable *arguments,
-                                          BrokerDenial *denial, StepClock *clock);
+[[nodiscard]] extern BrokerRequest subscription_preflight(Subscription *subscription, BrokerDenial *denial,
+                                                          StepClock *clock);
+[[nodiscard]] extern BrokerRequest subscription_consume(Subscription *subscription, int prefetch,
+                                                        const WireTable *arguments, BrokerDenial *denial,
+                                                        StepClock *clock);
 /* The same for the queue's counts, on one that does not consume. */
-extern BrokerRequest subscription_count(Subscription *subscription, QueueCounts *counts, BrokerDenial *denial,
-                                        StepClock *clock);
+[[nodiscard]] extern BrokerRequest subscription_count(Subscription *subscription, QueueCounts *counts,
+                                                      BrokerDenial *denial, StepClock *clock);
 /* The counts that the preflight has found. */
 extern QueueCounts subscription_preflight_counts(const Subscription *subscription);
 /* Since when a request is pending; 0 if none is. */

@@ -26,10 +26,10 @@ typedef struct TraceContext
 } TraceContext;
 
 /* False if the traceparent is absent or invalid.  An invalid tracestate is left out. */
-extern bool trace_context_parse(WireBytes traceparent, WireBytes tracestate, TraceContext *context);
+[[nodiscard]] extern bool trace_context_parse(WireBytes traceparent, WireBytes tracestate, TraceContext *context);
 
 /* The same for a message's encoded headers. */
-extern bool trace_context_from_properties(const WireProperties *properties, TraceContext *context);
+[[nodiscard]] extern bool trace_context_from_properties(const WireProperties *properties, TraceContext *context);
 
 extern bool trace_context_is_sampled(const TraceContext *context);
 extern TraceContext trace_context_unsampled(TraceContext context);
@@ -42,7 +42,7 @@ extern uint64 trace_random_id(void);
 extern void trace_context_activate(const TraceContext *context);
 
 /* The context for a message that is added now: the session's settings, else the active span.  False: none. */
-extern bool trace_context_current(TraceContext *context);
+[[nodiscard]] extern bool trace_context_current(TraceContext *context);
 
 /* Put the current context, if there is one, in place of the one in these headers. */
 extern void trace_context_apply(WireProperties *properties);

@@ -62,8 +62,8 @@ extern Attempt *attempt_create(const Job *job);
 extern void attempt_decide(Attempt *attempt, Verdict verdict, const char *cause, const char *reason);
 
 /* The checks that come before the key and the body are read, and those that come after.  False with a verdict. */
-extern bool attempt_check_envelope(Attempt *attempt);
-extern bool attempt_check_content(Attempt *attempt, const Content *content, const char *key);
+[[nodiscard]] extern bool attempt_check_envelope(Attempt *attempt);
+[[nodiscard]] extern bool attempt_check_content(Attempt *attempt, const Content *content, const char *key);
 
 /* The UTF-8 that the host must then check against the schema of the message's type; absent if there is none. */
 extern WireBytes attempt_json_to_check(const Attempt *attempt, const Content *content);
@@ -85,7 +85,7 @@ extern const char *attempt_key(const Attempt *attempt, const Content *content);
 extern const char *attempt_key_type(const Attempt *attempt);
 
 /* Take the attributes of the acemq.ack that a handler has returned.  Returns NULL, or what is wrong with them. */
-extern const char *attempt_take_ack(Attempt *attempt, const char *kind, const char *reason);
+[[nodiscard]] extern const char *attempt_take_ack(Attempt *attempt, const char *kind, const char *reason);
 
 /* The handler has raised an error that is the message's fault.  `source` is the server's C function, or NULL. */
 extern void attempt_take_error(Attempt *attempt, int sqlerrcode, const char *message, const char *context,

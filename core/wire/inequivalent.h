@@ -15,6 +15,6 @@ extern bool inequivalent_is_reason(const char *text);
  * it has none.  Name and string are palloc'd and terminated.  False for any
  * other text, and for one that the broker has cut short.
  */
-extern bool inequivalent_argument(const char *text, WireField *current);
+[[nodiscard]] extern bool inequivalent_argument(const char *text, WireField *current);
 
 #endif /* ACEMQ_INEQUIVALENT_H */

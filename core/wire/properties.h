@@ -57,7 +57,7 @@ extern void properties_init(WireProperties *properties);
  * Allocates nothing: the result points into `data`.  Does not look inside the
  * headers.  False, with every property absent, if the bytes are malformed.
  */
-extern bool properties_read(const char *data, Size len, WireProperties *properties);
+[[nodiscard]] extern bool properties_read(const char *data, Size len, WireProperties *properties);
 
 /* Palloc'd.  Absent if a short string exceeds 255 bytes or the result PROPERTIES_MAX_SIZE. */
 extern WireBytes properties_write(const WireProperties *properties);
@@ -67,13 +67,13 @@ extern WireBytes properties_write(const WireProperties *properties);
  * with an empty table, if they are malformed or nested deeper than
  * ACEMQ_MAX_HEADER_DEPTH.
  */
-extern bool properties_decode_headers(const WireProperties *properties, WireTable *table);
+[[nodiscard]] extern bool properties_decode_headers(const WireProperties *properties, WireTable *table);
 
 /* How many fields that would decode, nested ones included; -1 if it would fail. */
 extern int properties_count_fields(const WireProperties *properties);
 
 /* The first header of this name.  Allocates nothing, so a table or array comes without its items. */
-extern bool properties_find_header(const WireProperties *properties, const char *name, WireField *field);
+[[nodiscard]] extern bool properties_find_header(const WireProperties *properties, const char *name, WireField *field);
 
 /*
  * Add headers, replacing those of the same name, or remove one.  The new
@@ -91,6 +91,6 @@ extern void properties_remove_header(WireProperties *properties, const char *nam
  * `max_size` bytes, which is 4,000 or more.  AceMQ's own headers go last: false
  * if the others were not enough.
  */
-extern bool properties_fit(WireProperties *properties, int max_size);
+[[nodiscard]] extern bool properties_fit(WireProperties *properties, int max_size);
 
 #endif /* ACEMQ_PROPERTIES_H */

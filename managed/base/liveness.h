@@ -13,6 +13,6 @@ extern void liveness_init(void);
 extern void liveness_beat(void);
 
 /* Is the local relay's loop running?  If not, it logs why. */
-extern bool liveness_check(void);
+[[nodiscard]] extern bool liveness_check(void);
 
 #endif /* ACEMQ_LIVENESS_H */

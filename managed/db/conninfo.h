@@ -6,6 +6,6 @@
 #define ACEMQ_CONNINFO_H
 
 /* What is wrong with a database name, connection string or URL, in words that are safe to log; or NULL. */
-extern const char *conninfo_problem(const char *dbname);
+[[nodiscard]] extern const char *conninfo_problem(const char *dbname);
 
 #endif /* ACEMQ_CONNINFO_H */

@@ -31,13 +31,14 @@ extern void database_hurry(void);
  * Returns its rows in binary format, to be freed with PQclear().  NULL: it may
  * or may not have committed, and the reason has been logged.
  */
-extern PGresult *database_call(const char *sql, int count, const char *const *values);
+[[nodiscard]] extern PGresult *database_call(const char *sql, int count, const char *const *values);
 /*
  * The same for several statements, and for consumers: an error of SQL neither is logged nor
  * holds up sending.  With STORE_DONE, *rows are those of the last statement, unless `rows`
  * is NULL.  Otherwise *error says why not.
  */
-extern StoreResult database_try(const Statement *statements, int count, PGresult **rows, const char **error);
+[[nodiscard]] extern StoreResult database_try(const Statement *statements, int count, PGresult **rows,
+                                              const char **error);
 /* After a failure, calls fail at once for a moment.  This exempts the next one. */
 extern void database_try_now(void);
 
@@ -51,15 +52,15 @@ extern const char *database_last_problem(TimestampTz *time);
  * A new connection in pipeline mode that does not block.  NULL: see database_connect_problem().
  * With `is_further`, others are open, and this one is given up unless it answers soon.
  */
-extern PGconn *database_connect_handler(bool is_further);
+[[nodiscard]] extern PGconn *database_connect_handler(bool is_further);
 extern const char *database_connect_problem(void);
 /* Such a connection has turned out to be read-only.  The next one waits a moment, and looks for a writable server. */
 extern void database_handler_is_read_only(void);
 /* With a name, it has been prepared. */
-extern bool statement_send(PGconn *conn, const Statement *statement, const char *name);
+[[nodiscard]] extern bool statement_send(PGconn *conn, const Statement *statement, const char *name);
 
 /* Listen for the writers' hints, unless that is done already.  False: this connection cannot get any. */
-extern bool database_listen(void);
+[[nodiscard]] extern bool database_listen(void);
 /* PGINVALID_SOCKET unless the connection listens. */
 extern pgsocket database_listening_socket(void);
 /* Has a notification come since the last time?  It does not wait. */

@@ -17,7 +17,7 @@ extern char *result_text(const PGresult *result, int row, int column);
 /* A boolean, integer or timestamp. */
 extern int64 result_int(const PGresult *result, int row, int column, int64 if_null);
 /* Append the members of a jsonb object by the rules of json_headers.h.  Returns NULL, or what is wrong with it. */
-extern const char *result_fields(const PGresult *result, int row, int column, WireTable *table);
+[[nodiscard]] extern const char *result_fields(const PGresult *result, int row, int column, WireTable *table);
 
 /* Build an array literal, which is complete after each call. */
 extern StringInfo array_create(void);

@@ -28,6 +28,6 @@ extern bool endpoint_checks_advance(Checks *checks, HttpClient *client);
 extern const char *endpoint_checks_problem(const Checks *checks);
 
 /* For the command `check`: check each endpoint of the login role, and log the results.  True if none has failed. */
-extern bool endpoints_check_all(void);
+[[nodiscard]] extern bool endpoints_check_all(void);
 
 #endif /* ACEMQ_ENDPOINT_CHECK_H */

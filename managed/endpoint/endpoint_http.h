@@ -43,7 +43,7 @@ typedef struct Answer
 typedef struct HttpClient HttpClient;
 
 /* Returns NULL, or what is wrong with the settings.  That quotes neither the URL nor the secret. */
-extern const char *http_init(const HttpSettings *settings);
+[[nodiscard]] extern const char *http_init(const HttpSettings *settings);
 extern bool http_is_configured(void);
 
 extern HttpClient *http_client_create(void);

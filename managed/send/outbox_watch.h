@@ -10,7 +10,7 @@
 extern void outbox_watch_init(int poll_ms, bool wants_hints);
 
 /* Find out whether a claim is worth its cost.  False: the call has failed. */
-extern bool outbox_watch_poll(const char *bookmark, bool *has_work);
+[[nodiscard]] extern bool outbox_watch_poll(const char *bookmark, bool *has_work);
 
 /* The socket on which a hint is expected, or PGINVALID_SOCKET. */
 extern pgsocket outbox_watch_socket(void);

@@ -11,7 +11,7 @@
 /* A claim has found pending declarations. */
 extern void declarations_note_pending(void);
 /* Bring holds.h up to date.  False: the call has failed. */
-extern bool declarations_read_holds(void);
+[[nodiscard]] extern bool declarations_read_holds(void);
 /* Have topology_drops_unroutable() ask the database again, since another relay may have applied a change. */
 extern void declarations_forget_drops(void);
 

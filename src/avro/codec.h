@@ -305,14 +305,14 @@ extern const AvroType *avro_chosen_branch(const AvroType *type, Jsonb *value);
 extern AvroLoss avro_loss(const AvroType *type, const JsonbValue *value, AvroBytes bytes);
 
 /* logical.c */
-extern bool avro_try_input(PGFunction input, AvroBytes string, Datum *result);
-extern bool avro_integer(Numeric value, AvroKind kind, int64 *result);
+[[nodiscard]] extern bool avro_try_input(PGFunction input, AvroBytes string, Datum *result);
+[[nodiscard]] extern bool avro_integer(Numeric value, AvroKind kind, int64 *result);
 extern Numeric avro_float_to_numeric(double value, AvroKind kind);
 extern Numeric avro_decimal_to_numeric(const AvroType *type, AvroBytes bytes);
-extern bool avro_decimal_from_numeric(const AvroType *type, Numeric value, AvroBytes *bytes);
+[[nodiscard]] extern bool avro_decimal_from_numeric(const AvroType *type, Numeric value, AvroBytes *bytes);
 extern char *avro_time_to_text(const AvroType *type, int64 value);
-extern bool avro_time_from_text(const AvroType *type, AvroBytes string, int64 *value);
+[[nodiscard]] extern bool avro_time_from_text(const AvroType *type, AvroBytes string, int64 *value);
 extern char *avro_duration_to_text(AvroBytes bytes);
-extern bool avro_duration_from_text(AvroBytes string, AvroBytes *bytes);
+[[nodiscard]] extern bool avro_duration_from_text(AvroBytes string, AvroBytes *bytes);
 
 #endif /* ACEMQ_AVRO_CODEC_H */

@@ -30,7 +30,7 @@ extern void backend_link_run(BackendLinkWork work, void *arg, TimestampTz deadli
  * Call before work that publishes.  Waits while the broker still blocks a
  * connection that this session has given up; false if it does at `deadline`.
  */
-extern bool backend_link_await_unblocked(TimestampTz deadline);
+[[nodiscard]] extern bool backend_link_await_unblocked(TimestampTz deadline);
 
 /*
  * A second connection for the running work, which ends with it.  During an alarm
@@ -46,14 +46,14 @@ extern BrokerConn *backend_link_conn(BackendLink *link);
 extern void backend_link_open_channel(BackendLink *link, int channel);
 
 /* Wait for input once and queue its events.  False: the deadline had passed. */
-extern bool backend_link_wait(BackendLink *link, TimestampTz deadline);
+[[nodiscard]] extern bool backend_link_wait(BackendLink *link, TimestampTz deadline);
 
 /* For `while (backend_link_pending(link, result = broker_...()))`: ends with BROKER_DONE or BROKER_DENIED. */
 extern bool backend_link_pending(BackendLink *link, BrokerRequest result);
 
 /* Publish as soon as possible.  BROKER_SENT, BROKER_REFUSED, or anything else if time ran out or the channel closed. */
-extern BrokerPublish backend_link_publish(BackendLink *link, int channel, const BrokerMessage *message, uint64 token,
-                                          TimestampTz deadline, BrokerError *error);
+[[nodiscard]] extern BrokerPublish backend_link_publish(BackendLink *link, int channel, const BrokerMessage *message,
+                                                        uint64 token, TimestampTz deadline, BrokerError *error);
 
 /* The name of the connection's reply queue, which is consumed on CHANNEL_REQUEST. */
 extern const char *backend_link_reply_queue(BackendLink *link);

@@ -27,13 +27,13 @@ typedef struct Slip
 } Slip;
 
 /* Returns why the message's slip is malformed, or NULL.  A message without a slip gives no stops. */
-extern const char *slip_read(const Received *message, const char *pipeline, Slip *slip);
+[[nodiscard]] extern const char *slip_read(const Received *message, const char *pipeline, Slip *slip);
 
 /* The slip for a comma-separated list of step names.  Returns a problem, or NULL. */
-extern const char *slip_from_route(const char *route, const char *pipeline, Slip *slip);
+[[nodiscard]] extern const char *slip_from_route(const char *route, const char *pipeline, Slip *slip);
 
 /* Choose the route form.  Returns why that cannot express the slip, or NULL. */
-extern const char *slip_convert_to_route(Slip *slip, const char *pipeline);
+[[nodiscard]] extern const char *slip_convert_to_route(Slip *slip, const char *pipeline);
 
 /* Put the slip into the headers, in place of any other. */
 extern void slip_write(const Slip *slip, WireProperties *properties);

@@ -34,7 +34,7 @@ extern SpanStats span_buffer_stats(void);
 /* ---- for the exporter ---- */
 
 /* Become the exporter until this process exits.  False if there is one. */
-extern bool span_buffer_attach(void);
+[[nodiscard]] extern bool span_buffer_attach(void);
 
 /* Move all spans into the body of an export request.  False if there are none. */
 extern bool span_buffer_take(StringInfo request);

@@ -10,6 +10,6 @@
 #include "utils/jsonb.h"
 
 /* As trace_context_parse().  `headers` may be NULL. */
-extern bool trace_context_from_json(Jsonb *headers, TraceContext *context);
+[[nodiscard]] extern bool trace_context_from_json(Jsonb *headers, TraceContext *context);
 
 #endif /* ACEMQ_TRACE_JSON_H */
