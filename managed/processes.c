@@ -13,11 +13,15 @@
 #include "handler/catalog_checks.h"
 #include "handler/handlers.h"
 
-/* One of the two is NULL. */
+static const ProcessMethods *const methods_of_kind[] = {
+    [PROCESS_HANDLER] = &handler_methods,
+    [PROCESS_CALLER] = &caller_methods,
+};
+
 struct HandlerProcess
 {
-	Handler *handler;
-	Caller *caller;
+	const ProcessMethods *methods;
+	void *self;
 };
 
 /* ---- all processes ---- */
@@ -63,115 +67,100 @@ processes_gather_until(const Delivery *delivery, TimestampTz now)
 /* ---- one process ---- */
 
 HandlerProcess *
-process_start(Oid role, int position)
+process_start(ProcessKind kind, Oid role, int position)
 {
-	HandlerProcess started = {0};
+	const ProcessMethods *methods = methods_of_kind[kind];
+	void *self = methods->start(position);
+	HandlerProcess *process;
 
-	if (role == ENDPOINT_ROLE)
-		started.caller = caller_start();
-	else if ((started.handler = handler_start(position)) == NULL)
+	if (self == NULL)
 		return NULL;
-	return memcpy(MemoryContextAlloc(TopMemoryContext, sizeof(started)), &started, sizeof(started));
+	process = MemoryContextAlloc(TopMemoryContext, sizeof(HandlerProcess));
+	*process = (HandlerProcess){methods, self};
+	return process;
+}
+
+void
+process_dismiss(HandlerProcess *process)
+{
+	process->methods->dismiss(process->self);
+}
+
+bool
+process_has_ended(HandlerProcess *process)
+{
+	return process->methods->has_ended(process->self);
 }
 
 void
 process_free(HandlerProcess *process)
 {
-	if (process->caller != NULL)
-		caller_free(process->caller);
-	else
-		handler_free(process->handler);
+	process->methods->free(process->self);
 	pfree(process);
 }
 
 int
 process_idle_timeout_ms(const HandlerProcess *process)
 {
-	return process->caller != NULL ? CALLER_IDLE_MS : handler_idle_timeout_ms(process->handler);
-}
-
-int
-process_blocker(HandlerProcess *process)
-{
-	return process->caller != NULL ? -1 : handler_blocker(process->handler);
-}
-
-void
-process_dismiss(HandlerProcess *process)
-{
-	if (process->caller != NULL)
-		caller_dismiss(process->caller);
-	else
-		handler_dismiss(process->handler);
-}
-
-bool
-process_has_ended(HandlerProcess *process)
-{
-	return process->caller != NULL ? caller_has_ended(process->caller) : handler_has_ended(process->handler);
+	return process->methods->idle_timeout_ms(process->self);
 }
 
 int
 process_load(const HandlerProcess *process)
 {
-	return process->caller != NULL ? caller_load(process->caller) : handler_load(process->handler);
+	return process->methods->load(process->self);
 }
 
 bool
 process_has_begun(const HandlerProcess *process)
 {
-	return process->caller != NULL ? caller_has_begun(process->caller) : handler_has_begun(process->handler);
+	return process->methods->has_begun(process->self);
+}
+
+int
+process_blocker(HandlerProcess *process)
+{
+	return process->methods->blocker(process->self);
 }
 
 int
 process_unsent(const HandlerProcess *process)
 {
-	return process->caller != NULL ? caller_unsent(process->caller) : handler_unsent(process->handler);
+	return process->methods->unsent(process->self);
 }
 
 bool
 process_has_room(const HandlerProcess *process, int max_load, Size max_bytes)
 {
-	return process->caller != NULL ? caller_has_room(process->caller, max_load, max_bytes)
-	                               : handler_has_room(process->handler, max_load, max_bytes);
+	return process->methods->has_room(process->self, max_load, max_bytes);
 }
 
 void
 process_assign(HandlerProcess *process, Delivery *delivery)
 {
-	if (process->caller != NULL)
-		caller_assign(process->caller, delivery);
-	else
-		handler_assign(process->handler, delivery);
+	process->methods->assign(process->self, delivery);
 }
 
 void
 process_send(HandlerProcess *process, int wake_every)
 {
-	if (process->caller != NULL)
-		caller_send(process->caller, wake_every);
-	else
-		handler_send(process->handler, wake_every);
+	process->methods->send(process->self, wake_every);
 }
 
 void
 process_recall(HandlerProcess *process)
 {
-	if (process->caller != NULL)
-		caller_recall(process->caller);
-	else
-		handler_recall(process->handler);
+	process->methods->recall(process->self);
 }
 
 Delivery *
 process_reclaim(HandlerProcess *process)
 {
-	return process->caller != NULL ? caller_reclaim(process->caller) : handler_reclaim(process->handler);
+	return process->methods->reclaim(process->self);
 }
 
 const JobResult *
 process_take_result(HandlerProcess *process, Delivery **delivery)
 {
-	return process->caller != NULL ? caller_take_result(process->caller, delivery)
-	                               : handler_take_result(process->handler, delivery);
+	return process->methods->take_result(process->self, delivery);
 }

@@ -100,6 +100,7 @@ read_row(uint64 row, ConsumerSpec *definition)
 	read_text(row, COL_QUEUE, definition->queue, sizeof(definition->queue));
 	strlcpy(definition->wire_queue, utf8_cstring(definition->queue, "queue"), sizeof(definition->wire_queue));
 	definition->moving = spi_bool(row, COL_MOVING);
+	definition->process_kind = PROCESS_HANDLER;
 	definition->role = DatumGetObjectId(spi_value(row, COL_ROLE, &isnull));
 	definition->paused = spi_bool(row, COL_PAUSED);
 	definition->concurrency = (int) Min(spi_int64(row, COL_CONCURRENCY), ACEMQ_MAX_HANDLERS);

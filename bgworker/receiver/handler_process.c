@@ -124,7 +124,7 @@ register_process(HandlerProcess *process)
 }
 
 HandlerProcess *
-process_start(Oid role, int position)
+process_start(ProcessKind kind, Oid role, int position)
 {
 	static bool has_exit_hook = false;
 	dsm_segment *segment = dsm_create(JOB_PIPE_SIZE, DSM_CREATE_NULL_IF_MAXSEGMENTS);

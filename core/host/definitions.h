@@ -9,6 +9,7 @@
 #define ACEMQ_DEFINITIONS_H
 
 #include "encoding.h"
+#include "handler_process.h"
 #include "message/selector.h"
 #include "stats/consumer_stats.h"
 
@@ -32,6 +33,7 @@ typedef struct ConsumerSpec
 	char queue[ACEMQ_MAX_SHORTSTR + 1];
 	char wire_queue[ACEMQ_MAX_SHORTSTR + 1]; /* UTF-8 */
 	bool moving;                             /* it is to finish that queue, and then read another */
+	ProcessKind process_kind;
 	Oid role;
 	bool paused;
 	bool standby;   /* it is ordered, and another process serves it */

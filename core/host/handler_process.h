@@ -24,11 +24,14 @@ extern const char *processes_obstacle(void);
 /* Until when a delivery should wait for others, because they cost less together; 0: not at all. */
 extern TimestampTz processes_gather_until(const Delivery *delivery, TimestampTz now);
 
-/* No role has this OID.  It stands for the processes that call endpoints, which only acemq-relay has. */
-#define ENDPOINT_ROLE ((Oid) 1)
+typedef enum ProcessKind
+{
+	PROCESS_HANDLER, /* it calls SQL handlers, as one role */
+	PROCESS_CALLER   /* it calls endpoints.  Only acemq-relay has these */
+} ProcessKind;
 
 /* NULL if there is no room for it.  It takes jobs at once. */
-[[nodiscard]] extern HandlerProcess *process_start(Oid role, int position);
+[[nodiscard]] extern HandlerProcess *process_start(ProcessKind kind, Oid role, int position);
 /* Make it exit, cancelling the job that it is running.  Its results are lost. */
 extern void process_dismiss(HandlerProcess *process);
 /* Ask the postmaster whether it has exited. */

@@ -558,8 +558,10 @@ begin_check(Intake *intake, StepClock *clock)
 	static const BrokerDelivery nothing = {0};
 	JobHeader job = new_job(intake, JOB_CHECK);
 
-	intake->borrower =
-	    (Borrower){.owner = intake, .role = intake->definition.role, .max_processes = intake->definition.concurrency};
+	intake->borrower = (Borrower){.owner = intake,
+	                              .kind = intake->definition.process_kind,
+	                              .role = intake->definition.role,
+	                              .max_processes = intake->definition.concurrency};
 	intake->prefetch = wanted_prefetch(intake);
 	intake->granted = intake->definition.ordered_by != NULL && intake->no_spill_until == 0 ? 0 : intake->prefetch;
 	pacing_begin(&intake->pacing);
@@ -853,7 +855,7 @@ intake_dispatch(Intake *intake, const Conditions *conditions, StepClock *clock)
 	/* Each result may change the count that the next job needs. */
 	if (intake->near_stops > 0)
 		borrower->max_load = borrower->batch_size = 1;
-	borrower->may_gather = !intake->definition.is_responder && borrower->role != ENDPOINT_ROLE && may_gather(intake);
+	borrower->may_gather = !intake->definition.is_responder && borrower->kind == PROCESS_HANDLER && may_gather(intake);
 	backlog_dispatch(intake->backlog, borrower, (JobStamp){intake->definition.generation, intake->near_stops}, clock);
 }
 

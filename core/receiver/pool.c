@@ -54,17 +54,17 @@ static TimestampTz start_failed_at = 0;
 static dlist_head waiting = DLIST_STATIC_INIT(waiting);
 static bool must_yield = false; /* to another database, as of this step */
 
-static bool
-calls_endpoints(const Member *member)
+static ProcessKind
+kind_of(const Member *member)
 {
-	return member - members >= ACEMQ_MAX_HANDLERS;
+	return member - members < ACEMQ_MAX_HANDLERS ? PROCESS_HANDLER : PROCESS_CALLER;
 }
 
 /* Must the process exit, even if there is work for it? */
 static bool
 is_surplus(const Member *member, StepClock *clock)
 {
-	if (calls_endpoints(member))
+	if (kind_of(member) == PROCESS_CALLER)
 		return false;
 	return member - members >= acemq_max_handlers || (must_yield && step_elapsed(clock, member->started_at, TURN_MS));
 }
@@ -83,11 +83,11 @@ start(Member *member, Oid role, StepClock *clock)
 {
 	members_end = Max(members_end, member + 1);
 
-	member->process = process_start(role, (int) (member - members));
+	member->process = process_start(kind_of(member), role, (int) (member - members));
 	member->role = role;
 	member->started_at = clock->now;
 	member->dismissed = false;
-	if (calls_endpoints(member))
+	if (kind_of(member) == PROCESS_CALLER)
 		return true;
 	start_failed_at = member->process != NULL ? 0 : clock->now;
 	size += member->process != NULL;
@@ -109,10 +109,10 @@ grow(Oid role, StepClock *clock)
 
 /* The same for endpoints. */
 static Member *
-add_caller(StepClock *clock)
+add_caller(Oid role, StepClock *clock)
 {
 	for (Member *member = members + ACEMQ_MAX_HANDLERS; member < members + lengthof(members); member++)
-		if (member->process == NULL && start(member, ENDPOINT_ROLE, clock))
+		if (member->process == NULL && start(member, role, clock))
 			return member;
 	return NULL;
 }
@@ -126,10 +126,10 @@ is_idle(const Member *member)
 
 /* Always the first one, so that the others time out when there is little to do. */
 static Member *
-find_idle(Oid role)
+find_idle(const Borrower *borrower)
 {
 	for (Member *member = members; member < members_end; member++)
-		if (is_idle(member) && member->role == role)
+		if (is_idle(member) && kind_of(member) == borrower->kind && member->role == borrower->role)
 			return member;
 	return NULL;
 }
@@ -141,7 +141,7 @@ make_room(const Borrower *borrower, StepClock *clock)
 	Member *oldest = NULL;
 	bool role_is_served = false;
 
-	for (Member *member = members; member < members_end && !calls_endpoints(member); member++)
+	for (Member *member = members; member < members_end && kind_of(member) == PROCESS_HANDLER; member++)
 	{
 		role_is_served |= member->borrower != NULL && member->borrower->role == borrower->role;
 		if (is_idle(member) && (oldest == NULL || member->since < oldest->since))
@@ -169,13 +169,13 @@ stop_waiting(Borrower *borrower)
 static HandlerProcess *
 lend(Borrower *borrower, StepClock *clock)
 {
-	Member *member = find_idle(borrower->role);
+	Member *member = find_idle(borrower);
 
 	if (member == NULL && must_yield)
 		return NULL;
 	if (member == NULL)
-		member = borrower->role == ENDPOINT_ROLE ? add_caller(clock) : grow(borrower->role, clock);
-	if (member == NULL && borrower->role != ENDPOINT_ROLE)
+		member = borrower->kind == PROCESS_CALLER ? add_caller(borrower->role, clock) : grow(borrower->role, clock);
+	if (member == NULL && borrower->kind == PROCESS_HANDLER)
 		member = make_room(borrower, clock);
 	if (member == NULL)
 		return NULL;
@@ -234,7 +234,7 @@ collect(Member *member, PoolResultCallback callback, StepClock *clock)
 	{
 		process_free(member->process);
 		member->process = NULL;
-		if (!calls_endpoints(member))
+		if (kind_of(member) == PROCESS_HANDLER)
 			size--;
 		if (member->borrower != NULL && !start(member, member->borrower->role, clock))
 			take_back(member, clock);
@@ -260,7 +260,7 @@ pool_collect(PoolResultCallback callback, StepClock *clock)
 static bool
 has_rivals(const Borrower *borrower)
 {
-	return borrower->role != ENDPOINT_ROLE && !dlist_is_empty(&waiting);
+	return borrower->kind == PROCESS_HANDLER && !dlist_is_empty(&waiting);
 }
 
 /* Of the borrower's processes that have room, the one with the fewest jobs. */

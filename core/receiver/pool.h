@@ -16,6 +16,7 @@ typedef struct Borrower
 {
 	/* Set by the consumer. */
 	void *owner;
+	ProcessKind kind;
 	Oid role;
 	int max_processes;
 	int batch_size;  /* the most messages in one transaction */

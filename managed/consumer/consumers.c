@@ -153,7 +153,7 @@ read_spec(const WireTable *row, const Definition *handler, ConsumerSpec *spec)
 	    .generation = (uint32) int_of(row, "generation"),
 	    .shape = int_of(row, "shape"),
 	    .moving = wire_table_find(row, "moving_from")->kind == WIRE_ARRAY,
-	    .role = handler->is_endpoint ? ENDPOINT_ROLE : InvalidOid,
+	    .process_kind = handler->is_endpoint ? PROCESS_CALLER : PROCESS_HANDLER,
 	    .paused = int_of(row, "paused"),
 	    .stops = handler->on_error == ON_ERROR_STOP,
 	    .halted = int_of(row, "halted"),

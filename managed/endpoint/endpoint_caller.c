@@ -26,7 +26,10 @@
 /* While requests go on, a key waits this long for others to be recorded with it. */
 #define GATHER_MS 20
 
-struct Caller
+/* The last caller takes the database connection with it.  Some gateways silently drop an idle one after four minutes. */
+#define IDLE_MS 180000
+
+typedef struct Caller
 {
 	dlist_node node;
 	HttpClient *client;
@@ -43,7 +46,7 @@ struct Caller
 	int wake_every;
 	int64 typical_us;                /* of a request */
 	TimestampTz reported_failure_at; /* of the store */
-};
+} Caller;
 
 static dlist_head callers = DLIST_STATIC_INIT(callers);
 
@@ -234,9 +237,10 @@ remove_call(Caller *caller, EndpointCall *call)
 	return delivery;
 }
 
-const JobResult *
-caller_take_result(Caller *caller, Delivery **delivery)
+static const JobResult *
+caller_take_result(void *self, Delivery **delivery)
 {
+	Caller *caller = self;
 	static JobResult result;
 	EndpointCall *first = first_call(caller);
 	const char *absorbed = first != NULL ? take_absorbed(caller, first) : NULL;
@@ -310,8 +314,8 @@ callers_step(void)
 
 /* ---- the process ---- */
 
-Caller *
-caller_start(void)
+static void *
+caller_start(int position)
 {
 	Caller *caller = MemoryContextAllocZero(TopMemoryContext, sizeof(Caller));
 
@@ -322,23 +326,30 @@ caller_start(void)
 	return caller;
 }
 
-void
-caller_dismiss(Caller *caller)
+/* Only an idle caller may be dismissed. */
+static void
+caller_dismiss(void *self)
 {
+	Caller *caller = self;
+
 	Assert(caller->load == 0);
 	caller->is_dismissed = true;
 	SetLatch(MyLatch);
 }
 
-bool
-caller_has_ended(const Caller *caller)
+static bool
+caller_has_ended(void *self)
 {
+	Caller *caller = self;
+
 	return caller->is_dismissed;
 }
 
-void
-caller_free(Caller *caller)
+static void
+caller_free(void *self)
 {
+	Caller *caller = self;
+
 	dlist_delete(&caller->node);
 	http_client_free(caller->client);
 	pfree(caller);
@@ -346,34 +357,54 @@ caller_free(Caller *caller)
 		store_close();
 }
 
-int
-caller_load(const Caller *caller)
+static int
+caller_idle_timeout_ms(const void *self)
 {
+	return IDLE_MS;
+}
+
+/* It waits for no lock in the database. */
+static int
+caller_blocker(void *self)
+{
+	return -1;
+}
+
+static int
+caller_load(const void *self)
+{
+	const Caller *caller = self;
+
 	return caller->load;
 }
 
-bool
-caller_has_begun(const Caller *caller)
+static bool
+caller_has_begun(const void *self)
 {
+	const Caller *caller = self;
+
 	return caller->has_begun;
 }
 
 /* The next step takes all that were assigned. */
-int
-caller_unsent(const Caller *caller)
+static int
+caller_unsent(const void *self)
 {
 	return 0;
 }
 
-bool
-caller_has_room(const Caller *caller, int max_load, Size max_bytes)
+static bool
+caller_has_room(const void *self, int max_load, Size max_bytes)
 {
+	const Caller *caller = self;
+
 	return caller->load < max_load && caller->bytes < max_bytes && !caller->is_recalled;
 }
 
-void
-caller_assign(Caller *caller, Delivery *delivery)
+static void
+caller_assign(void *self, Delivery *delivery)
 {
+	Caller *caller = self;
 	EndpointCall *call = endpoint_call_create(delivery);
 
 	dlist_push_tail(&caller->calls, &call->node);
@@ -383,21 +414,26 @@ caller_assign(Caller *caller, Delivery *delivery)
 	caller->bytes += delivery->size;
 }
 
-void
-caller_send(Caller *caller, int wake_every)
+static void
+caller_send(void *self, int wake_every)
 {
+	Caller *caller = self;
+
 	caller->wake_every = wake_every;
 }
 
-void
-caller_recall(Caller *caller)
+static void
+caller_recall(void *self)
 {
+	Caller *caller = self;
+
 	caller->is_recalled = caller->is_withdrawn = caller->load > 0;
 }
 
-Delivery *
-caller_reclaim(Caller *caller)
+static Delivery *
+caller_reclaim(void *self)
 {
+	Caller *caller = self;
 	EndpointCall *last = caller->load > 1 ? dlist_tail_element(EndpointCall, node, &caller->calls) : NULL;
 
 	if (last == NULL || !is_unsent(last))
@@ -405,3 +441,21 @@ caller_reclaim(Caller *caller)
 	caller->is_recalled = true;
 	return remove_call(caller, last);
 }
+
+const ProcessMethods caller_methods = {
+    .start = caller_start,
+    .dismiss = caller_dismiss,
+    .has_ended = caller_has_ended,
+    .free = caller_free,
+    .idle_timeout_ms = caller_idle_timeout_ms,
+    .load = caller_load,
+    .has_begun = caller_has_begun,
+    .blocker = caller_blocker,
+    .unsent = caller_unsent,
+    .has_room = caller_has_room,
+    .assign = caller_assign,
+    .send = caller_send,
+    .recall = caller_recall,
+    .reclaim = caller_reclaim,
+    .take_result = caller_take_result,
+};

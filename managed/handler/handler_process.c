@@ -137,7 +137,7 @@ typedef struct Round
 	int next_attempt;
 } Round;
 
-struct Handler
+typedef struct Handler
 {
 	PGconn *conn; /* NULL: it has ended */
 	int position;
@@ -165,9 +165,17 @@ struct Handler
 	TimestampTz resume_at; /* no round before this */
 	int64 clock_offset;    /* from sending a round to its beginning on the server */
 	TimestampTz direct_at; /* when it was last seen to reach its backend without a pooler; 0: never */
-};
+} Handler;
 
 static Handler *by_position[ACEMQ_MAX_HANDLERS];
+
+static int
+handler_load(const void *self)
+{
+	const Handler *process = self;
+
+	return process->assigned - process->taken;
+}
 
 /* ---- the connection ---- */
 
@@ -188,7 +196,7 @@ has_connections(void)
 }
 
 /* The role is always that of the login.  The program never switches roles, because a handler could switch back. */
-Handler *
+static void *
 handler_start(int position)
 {
 	PGconn *conn = database_connect_handler(has_connections());
@@ -206,9 +214,11 @@ handler_start(int position)
 	return process;
 }
 
-void
-handler_dismiss(Handler *process)
+static void
+handler_dismiss(void *self)
 {
+	Handler *process = self;
+
 	PQfinish(process->conn);
 	process->conn = NULL;
 	process->recalled = true;
@@ -220,9 +230,10 @@ handler_dismiss(Handler *process)
  * keeps its backends itself, and others may be waiting for ours.  And if the program's other connection has failed
  * since the last round, this one may lead to a server that is gone.
  */
-int
-handler_idle_timeout_ms(const Handler *process)
+static int
+handler_idle_timeout_ms(const void *self)
 {
+	const Handler *process = self;
 	TimestampTz failed_at;
 
 	(void) database_last_problem(&failed_at);
@@ -255,9 +266,11 @@ lose_connection(Handler *process, const char *reason)
 	handler_dismiss(process);
 }
 
-void
-handler_free(Handler *process)
+static void
+handler_free(void *self)
 {
+	Handler *process = self;
+
 	PQfinish(process->conn);
 	PQclear(process->round.error);
 	by_position[process->position] = NULL;
@@ -498,9 +511,10 @@ pump(Handler *process)
 		lose_connection(process, PQerrorMessage(process->conn));
 }
 
-bool
-handler_has_ended(Handler *process)
+static bool
+handler_has_ended(void *self)
 {
+	Handler *process = self;
 	MemoryContext caller = MemoryContextSwitchTo(process->memory);
 
 	if (process->conn != NULL)
@@ -533,9 +547,10 @@ carry_out(Handler *process, JobResult *result)
 	}
 }
 
-const JobResult *
-handler_take_result(Handler *process, Delivery **delivery)
+static const JobResult *
+handler_take_result(void *self, Delivery **delivery)
 {
+	Handler *process = self;
 	static JobResult result;
 	Round *round = &process->round;
 
@@ -824,9 +839,10 @@ awaits_check(const Handler *process, int wake_every, TimestampTz now)
 }
 
 /* A round takes at most about half of the prefetch, so that the broker refills the other half meanwhile. */
-void
-handler_send(Handler *process, int wake_every)
+static void
+handler_send(void *self, int wake_every)
 {
+	Handler *process = self;
 	TimestampTz now = GetCurrentTimestamp();
 
 	if (process->round.running && now >= process->round.watch_at)
@@ -839,53 +855,60 @@ handler_send(Handler *process, int wake_every)
 
 /* ---- the jobs ---- */
 
-int
-handler_load(const Handler *process)
+static bool
+handler_has_begun(const void *self)
 {
-	return process->assigned - process->taken;
-}
+	const Handler *process = self;
 
-bool
-handler_has_begun(const Handler *process)
-{
 	return process->begun;
 }
 
-int
-handler_blocker(Handler *process)
+static int
+handler_blocker(void *self)
 {
+	Handler *process = self;
+
 	return process->blocker;
 }
 
-int
-handler_unsent(const Handler *process)
+static int
+handler_unsent(const void *self)
 {
+	const Handler *process = self;
+
 	return process->assigned - process->sent;
 }
 
-bool
-handler_has_room(const Handler *process, int max_load, Size max_bytes)
+static bool
+handler_has_room(const void *self, int max_load, Size max_bytes)
 {
+	const Handler *process = self;
+
 	return handler_load(process) < max_load && process->assigned < MAX_LOAD && process->bytes < max_bytes &&
 	       !process->recalled;
 }
 
-void
-handler_assign(Handler *process, Delivery *delivery)
+static void
+handler_assign(void *self, Delivery *delivery)
 {
+	Handler *process = self;
+
 	process->jobs[process->assigned++] = delivery;
 	process->bytes += delivery->size;
 }
 
-void
-handler_recall(Handler *process)
+static void
+handler_recall(void *self)
 {
+	Handler *process = self;
+
 	process->recalled |= handler_load(process) > 0;
 }
 
-Delivery *
-handler_reclaim(Handler *process)
+static Delivery *
+handler_reclaim(void *self)
 {
+	Handler *process = self;
 	Delivery *delivery;
 
 	if (!process->round.running || process->assigned == process->sent)
@@ -895,3 +918,21 @@ handler_reclaim(Handler *process)
 	process->bytes -= delivery->size;
 	return delivery;
 }
+
+const ProcessMethods handler_methods = {
+    .start = handler_start,
+    .dismiss = handler_dismiss,
+    .has_ended = handler_has_ended,
+    .free = handler_free,
+    .idle_timeout_ms = handler_idle_timeout_ms,
+    .load = handler_load,
+    .has_begun = handler_has_begun,
+    .blocker = handler_blocker,
+    .unsent = handler_unsent,
+    .has_room = handler_has_room,
+    .assign = handler_assign,
+    .send = handler_send,
+    .recall = handler_recall,
+    .reclaim = handler_reclaim,
+    .take_result = handler_take_result,
+};
