@@ -21,7 +21,8 @@
 #include "config/settings.h"
 #include "consumer/consumers.h"
 #include "db/database.h"
-#include "host/fence_state.h"
+#include "db/fence.h"
+#include "endpoint/endpoint_http.h"
 #include "link/send_log.h"
 #include "processes.h"
 #include "receiver/receiver.h"
@@ -63,7 +64,6 @@ static SenderOptions relay = {.slot = &slot};
 static struct
 {
 	bool sends;
-	FenceState fence;
 	bool accepted; /* the last heartbeat succeeded */
 	int heartbeat_ms;
 	TimestampTz heartbeat_at;
@@ -72,18 +72,6 @@ static struct
 	char *lasting_bookmark;
 	TimestampTz bookmark_at;
 } service;
-
-FenceState
-fence_state(void)
-{
-	return service.fence;
-}
-
-bool
-fence_may_run(void)
-{
-	return service.fence == FENCE_OPEN;
-}
 
 /* ---- heartbeat ---- */
 
@@ -188,7 +176,7 @@ heartbeat(const char *state)
 	const char *values[] = {OLDEST_SCHEMA, relay.name, relay.lease, sender_ids(), state ? status(state) : NULL,
 	                        counters(),    bookmark()};
 	TimestampTz renewed_until = after_ms(relay.lease_ms / 2);
-	FenceState before = service.fence;
+	FenceState before = fence_state();
 	PGresult *result;
 
 	/* It has to get through while other calls keep failing, to report just that. */
@@ -200,9 +188,9 @@ heartbeat(const char *state)
 	service.accepted = result != NULL;
 	if (result == NULL)
 		return;
-	service.fence = result_int(result, 0, COL_FENCED, true)   ? FENCE_COPY
-	                : result_int(result, 0, COL_PAUSED, true) ? FENCE_PAUSED
-	                                                          : FENCE_OPEN;
+	fence_note(result_int(result, 0, COL_FENCED, true)   ? FENCE_COPY
+	           : result_int(result, 0, COL_PAUSED, true) ? FENCE_PAUSED
+	                                                     : FENCE_OPEN);
 	MyDatabaseId = (Oid) result_int(result, 0, COL_DATABASE, 0); /* for the connections' names */
 	sender_renewed(result_int(result, 0, COL_RENEWED, false) ? renewed_until : 0);
 	if (!PQgetisnull(result, 0, COL_STALL) && link_takes_messages(relay.link))
@@ -212,14 +200,14 @@ heartbeat(const char *state)
 	free(service.lasting_bookmark);
 	service.lasting_bookmark = strdup(PQgetvalue(result, 0, COL_LASTING_BOOKMARK));
 	service.bookmark_at = GetCurrentTimestamp();
-	if (service.fence != before && !PQgetisnull(result, 0, COL_GONE_BACK))
+	if (fence_state() != before && !PQgetisnull(result, 0, COL_GONE_BACK))
 		log_line("the database has gone back by %s, as after the restore of a backup.  "
 		         "See docs/operating/backups.md#resume-an-old-backup",
 		         PQgetvalue(result, 0, COL_GONE_BACK));
 	PQclear(result);
-	if (service.fence != before && service.fence != FENCE_OPEN)
+	if (fence_state() != before && fence_state() != FENCE_OPEN)
 		log_line("%s, so nothing is sent until acemq.relay_resume() is called",
-		         service.fence == FENCE_COPY ? "this database is a copy of another one" : "relaying is paused");
+		         fence_state() == FENCE_COPY ? "this database is a copy of another one" : "relaying is paused");
 }
 
 /* ---- the loop ---- */
@@ -254,8 +242,8 @@ send_step(void)
 
 	if (GetCurrentTimestamp() >= service.heartbeat_at)
 		heartbeat(acemq_state_name(current_state()));
-	active = service.accepted && service.fence == FENCE_OPEN && !stopping;
-	if (service.fence == FENCE_COPY)
+	active = service.accepted && fence_state() == FENCE_OPEN && !stopping;
+	if (fence_state() == FENCE_COPY)
 		publisher_hang_up(relay.publisher, NULL);
 	if (active && link_conn(relay.link) == NULL && link_ensure(relay.link, GetCurrentTimestamp()))
 	{
@@ -263,7 +251,7 @@ send_step(void)
 		receiver_try_now();
 		service.heartbeat_at = GetCurrentTimestamp();
 	}
-	if (service.accepted && service.fence != FENCE_COPY && !stopping && GetCurrentTimestamp() >= service.purge_at)
+	if (service.accepted && fence_state() != FENCE_COPY && !stopping && GetCurrentTimestamp() >= service.purge_at)
 		purge();
 	/* Each of the broker connections can take its whole timeout to fail. */
 	liveness_beat();
@@ -283,10 +271,10 @@ send_step(void)
 static bool
 consume_step(void)
 {
-	if ((!service.sends || service.fence != FENCE_UNKNOWN) && consumers_step())
+	if ((!service.sends || fence_state() != FENCE_UNKNOWN) && consumers_step())
 	{
 		if (!service.sends)
-			service.fence = consumers_setup()->fence;
+			fence_note(consumers_setup()->fence);
 		else if (consumers_setup()->declaring)
 			declarations_note_pending();
 	}
@@ -415,7 +403,7 @@ service_run(bool sends, int poll_ms, int lease_ms, bool wants_hints)
 	topology_init(TopMemoryContext, &slot);
 	scheduler_init(&slot);
 	poller_init(&slot);
-	consumers_init(&slot, relay.name, lease_ms, service.heartbeat_ms, !sends);
+	consumers_init(&slot, relay.name, lease_ms, service.heartbeat_ms, !sends, http_is_configured());
 	receiver_init(&slot);
 	service.sends = sends;
 	if (!sends)
@@ -492,7 +480,7 @@ service_check(void)
 	else
 		heartbeat(NULL);
 	database_close();
-	if (service.fence == FENCE_COPY)
+	if (fence_state() == FENCE_COPY)
 		return false;
 	for (int left = broker_url_parse(acemq_url, &endpoints, &problem); left > 0 && !connected; left--)
 		connected = link_ensure(relay.link, DT_NOEND);

@@ -3,7 +3,7 @@
  *		The parts of reading a body that need the database or a JSON parser.
  *
  * Implemented by src/message/content.c for the extension,
- * and by managed/consumer/message_value.c for acemq-relay.
+ * and by managed/consumer/content.c and managed/consumer/consumers.c for acemq-relay.
  */
 #ifndef ACEMQ_CONTENT_READER_H
 #define ACEMQ_CONTENT_READER_H

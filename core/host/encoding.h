@@ -3,7 +3,7 @@
  *		Text in the encoding of the database.
  *
  * Implemented by src/base/server_text.c and src/wire/header_json.c for the extension,
- * and by managed/consumer/message_value.c for acemq-relay.
+ * and by managed/db/encoding.c for acemq-relay.
  */
 #ifndef ACEMQ_ENCODING_H
 #define ACEMQ_ENCODING_H

@@ -3,7 +3,7 @@
  *		Whether this database may talk to the broker.
  *
  * Implemented by bgworker/fence/fence.c for the extension,
- * and by managed/service.c for acemq-relay.
+ * and by managed/db/fence.c for acemq-relay.
  */
 #ifndef ACEMQ_FENCE_STATE_H
 #define ACEMQ_FENCE_STATE_H

@@ -32,15 +32,8 @@ typedef struct Content
 extern void content_open(const Received *message, Content *content);
 extern void content_parse(const Received *message, Content *content);
 
-/* Decompress a body within the limits, and for JSON also convert it to UTF-8.  Return NULL, or the problem. */
-[[nodiscard]] extern const char *content_unpack(const Received *message, WireBytes *bytes, bool *too_large);
-[[nodiscard]] extern const char *content_decode_json(const Received *message, WireBytes *bytes, bool *too_large);
-
 /* Add the message's content type and encoding to content->problem, if there is one. */
 extern void content_name_labels(const Received *message, Content *content);
-
-/* Does it begin like a JSON object, array or string? */
-extern bool content_resembles_json(WireBytes bytes);
 
 /* The headers that are not reserved.  Pure. */
 extern WireTable message_header_table(const Received *message);

@@ -9,6 +9,7 @@
 #include "host/content_reader.h"
 #include "host/encoding.h"
 #include "log_text.h"
+#include "message/unpack.h"
 #include "stop.h"
 #include "wire/envelope.h"
 #include "wire/label.h"

@@ -15,8 +15,8 @@
 #include "config/broker_url.h"
 #include "config/settings.h"
 #include "db/database.h"
-#include "endpoint/endpoint_http.h"
 #include "host/consumer_store.h"
+#include "host/content_reader.h"
 #include "host/definitions.h"
 #include "host/handler_process.h"
 #include "stats/consumer_json.h"
@@ -41,6 +41,7 @@ static struct
 	int pause_ms;
 	bool required;
 	bool allowed;
+	bool serves_endpoints;
 
 	TimestampTz poll_at;
 	TimestampTz polled_at;     /* successfully */
@@ -68,7 +69,7 @@ static struct
 } consumers = {.vhost = "/"};
 
 void
-consumers_init(AcemqSlot *slot, const char *name, int lease_ms, int poll_ms, bool required)
+consumers_init(AcemqSlot *slot, const char *name, int lease_ms, int poll_ms, bool required, bool serves_endpoints)
 {
 	BrokerEndpoint *endpoints;
 	const char *problem;
@@ -81,6 +82,7 @@ consumers_init(AcemqSlot *slot, const char *name, int lease_ms, int poll_ms, boo
 	consumers.poll_ms = Max(poll_ms, POLL_MS);
 	consumers.pause_ms = Max(poll_ms, PAUSE_MS);
 	consumers.required = consumers.allowed = required;
+	consumers.serves_endpoints = serves_endpoints;
 }
 
 /* ---- definitions ---- */
@@ -237,11 +239,11 @@ is_allowed(void)
 	return allowed;
 }
 
-/* As a boolean parameter. */
+/* Whether it serves endpoints, as a boolean. */
 static WireBytes
-serves_endpoints(void)
+endpoints_parameter(void)
 {
-	return (WireBytes){http_is_configured() ? "\1" : "", 1};
+	return (WireBytes){consumers.serves_endpoints ? "\1" : "", 1};
 }
 
 /* The setting is for acemq._caller_misfit(), and is made inside an argument so that it comes before the call. */
@@ -259,7 +261,7 @@ poll_definitions(const char *action)
 	                       " pg_catalog.sha256(pg_catalog.jsonb_send(definitions)) digest",
 	                       5,
 	                       {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)),
-	                        wire_bytes(action), serves_endpoints(), consumers.digest}};
+	                        wire_bytes(action), endpoints_parameter(), consumers.digest}};
 	PGresult *result;
 	const char *error;
 	StoreResult outcome = database_try(&statement, 1, &result, &error);
@@ -290,7 +292,7 @@ poll_version(const char *action)
 	Statement statement = {"SELECT acemq._consume_version(" POLL_ARGUMENTS ")" NO_FLUSH,
 	                       4,
 	                       {wire_bytes(consumers.name), wire_bytes(psprintf("%d ms", consumers.lease_ms)),
-	                        wire_bytes(action), serves_endpoints()}};
+	                        wire_bytes(action), endpoints_parameter()}};
 	int64 known = consumers.version;
 	PGresult *result;
 	const char *error;
@@ -334,6 +336,17 @@ const ConsumerSetup *
 consumers_setup(void)
 {
 	return &consumers.setup;
+}
+
+bool
+content_has_schema(const Received *message)
+{
+	const WireTable *subjects = &consumers.setup.subjects;
+
+	for (int i = 0; i < subjects->count; i++)
+		if (wire_bytes_equal(message->type, subjects->fields[i].value.string.data))
+			return true;
+	return false;
 }
 
 const Definition *
@@ -422,7 +435,7 @@ send_report(const ConsumerStatsTable *table, int handlers, bool all)
 	    "SELECT acemq._consume_renew_reports($1, $2::int8::int4, $3),"
 	    " pg_catalog.pg_stat_get_dead_tuples('acemq.consumer_reports'::pg_catalog.regclass)" NO_FLUSH,
 	    3,
-	    {wire_bytes(consumers.name), parameter_int(handlers), serves_endpoints()}};
+	    {wire_bytes(consumers.name), parameter_int(handlers), endpoints_parameter()}};
 	PGresult *result;
 	const char *error;
 	bool complete;

@@ -23,7 +23,8 @@ typedef struct ConsumerSetup
 } ConsumerSetup;
 
 /* `name` holds the leases.  If `required`, a role or an install that cannot consume is an error to log. */
-extern void consumers_init(AcemqSlot *slot, const char *name, int lease_ms, int poll_ms, bool required);
+extern void consumers_init(AcemqSlot *slot, const char *name, int lease_ms, int poll_ms, bool required,
+                           bool serves_endpoints);
 /* Poll the definitions and report the statistics, if it is time to.  True if it has polled. */
 extern bool consumers_step(void);
 /* 0 before the first step. */

@@ -21,6 +21,7 @@
 #include "consumer/message_value.h"
 #include "host/encoding.h"
 #include "message/decode.h"
+#include "message/unpack.h"
 #include "verdict/blame.h"
 #include "verdict/log_text.h"
 #include "verdict/reply.h"

@@ -10,6 +10,7 @@
 #include "claim_check/claim_check_shared.h"
 #include "claim_check/claim_check_store.h"
 #include "message/decode.h"
+#include "message/unpack.h"
 #include "registry/schema_avro.h"
 #include "registry/schema_rows.h"
 #include "registry/validator.h"

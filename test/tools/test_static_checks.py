@@ -45,6 +45,9 @@ VIOLATIONS = [
     ("core/receiver", '#include "jobs/job_pipe.h"', "may not use bgworker/jobs/job_pipe.h"),
     ("core/receiver", '#include "../../managed/db/database.h"', "may not use managed/db/database.h"),
     ("managed", '#include "config/guc.h"', "may not use src/config/guc.h"),
+    ("managed/db", '#include "send/sender.h"', "may not use managed/send/sender.h"),
+    ("managed/consumer", '#include "endpoint/endpoint_http.h"', "may not use managed/endpoint/endpoint_http.h"),
+    ("managed/handler", '#include "../service.h"', "may not use managed/service.h"),
     ("core/verdict", "SPI_connect();", "acemq-relay links this file too"),
     ("core/host", "/* Implemented by managed/main.c. */", "must name its two implementations"),
 ]
@@ -97,6 +100,14 @@ def test_call_cycle(tree):
     said = complaints(tree, "dev/check-layers", "--calls")
     assert said.count("call cycle") == 3
     assert "bgworker/c.c uses a of bgworker/a.c" in said
+
+
+def test_call_cycle_through_the_program(tree):
+    build_only(tree, {"managed/send/a.c": "fence_state", "managed/db/fence_state.c": "b", "core/link/b.c": "a",
+                      "core/amqp/c.c": "d", "core/amqp/d.c": "c"})
+    said = complaints(tree, "dev/check-layers", "--calls")
+    assert "managed/send/a.c uses fence_state of managed/db/fence_state.c" in said
+    assert "core/amqp/c.c" not in said
 
 
 def test_call_of_a_host_without_an_interface(tree):
