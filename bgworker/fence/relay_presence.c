@@ -13,7 +13,7 @@
 #include "relay_presence.h"
 
 #include "base/backoff.h"
-#include "config/settings.h"
+#include "config/link_options.h"
 #include "fence.h"
 #include "place.h"
 #include "relay/relay_upkeep.h"
@@ -25,7 +25,7 @@
 
 /* Looks are a second apart.  They are counted, so that a step of the clock fences nothing. */
 #define LOOK_AGAIN_MS 1000
-#define LOOKS_HELD    (4 * acemq_heartbeat + 2)
+#define LOOKS_HELD    (4 * link_longest_heartbeat_s() + 2)
 /* In a row, because the original may be reconnecting. */
 #define LOOKS_ABSENT         3
 #define DECLARE_AGAIN_MAX_MS 60000
@@ -81,7 +81,7 @@ take_look(bool is_held)
 	if (is_held && presence.times_held == 1)
 		ereport(LOG,
 		        (errmsg("acemq: the server has moved, and waits for the end of its former connection to the broker"),
-		         errhint("Wait for four times acemq.heartbeat.")));
+		         errhint("Wait for up to %d seconds.", LOOKS_HELD)));
 	if (presence.times_held < LOOKS_HELD)
 		return;
 	ereport(

@@ -501,6 +501,22 @@ broker_url_has_password(const char *list)
 	return found;
 }
 
+int
+broker_url_longest_heartbeat_s(const char *list, int default_s)
+{
+	BrokerEndpoint *endpoints;
+	const char *problem;
+	int count = broker_url_parse(list, &endpoints, &problem);
+	int longest = 0;
+
+	if (count <= 0)
+		return default_s;
+	for (int i = 0; i < count; i++)
+		longest = Max(longest, endpoints[i].heartbeat_s > 0 ? endpoints[i].heartbeat_s : default_s);
+	free_endpoints(endpoints, count);
+	return longest;
+}
+
 /* Appends `text` with everything escaped that is not plain in a URL; returns the new end. */
 static char *
 append_escaped(char *out, const char *text, const char *also_plain)

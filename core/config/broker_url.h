@@ -48,6 +48,9 @@ extern int broker_url_parse(const char *list, BrokerEndpoint **endpoints, const 
 /* True if some URL of the list carries a password (also of a list that is otherwise unusable). */
 extern bool broker_url_has_password(const char *list);
 
+/* The longest heartbeat of the URLs.  `default_s` stands for one that has none, and for an empty or unusable list. */
+extern int broker_url_longest_heartbeat_s(const char *list, int default_s);
+
 /* "amqps://host:port/vhost": what status and log lines may show.  palloc'd. */
 extern char *broker_endpoint_text(const BrokerEndpoint *endpoint);
 

@@ -13,6 +13,10 @@
 
 #include "settings.h"
 
+/* The broker drops a silent connection within three heartbeats.  Short ones get some time to spare. */
+#define DEAD_HEARTBEATS        3
+#define MIN_DEAD_CONNECTION_MS 10000
+
 static int shortest_url_heartbeat_s = MAX_HEARTBEAT_S;
 
 char *
@@ -169,7 +173,19 @@ link_login_end(LinkLogin *login, BrokerError *error)
 }
 
 int
-link_heartbeat_s(void)
+link_shortest_heartbeat_s(void)
 {
 	return Min(acemq_heartbeat, shortest_url_heartbeat_s);
+}
+
+int
+link_longest_heartbeat_s(void)
+{
+	return broker_url_longest_heartbeat_s(acemq_url ? acemq_url : "", acemq_heartbeat);
+}
+
+int64
+link_dead_connection_ms(void)
+{
+	return Max(DEAD_HEARTBEATS * link_longest_heartbeat_s() * INT64CONST(1000), MIN_DEAD_CONNECTION_MS);
 }

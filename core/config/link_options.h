@@ -65,6 +65,12 @@ extern bool link_login_begin(LinkLogin *login, const BrokerEndpoint *endpoint, c
 extern void link_login_end(LinkLogin *login, BrokerError *error);
 
 /* For wake-up times: acemq.heartbeat, or the shortest that a URL has asked this process for. */
-extern int link_heartbeat_s(void);
+extern int link_shortest_heartbeat_s(void);
+
+/* For waits for a dead connection, which may have used any of the URLs. */
+extern int link_longest_heartbeat_s(void);
+
+/* A connection that the broker keeps for longer than this is alive. */
+extern int64 link_dead_connection_ms(void);
 
 #endif /* ACEMQ_LINK_OPTIONS_H */

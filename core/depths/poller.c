@@ -384,7 +384,8 @@ poller_step(void)
 	}
 
 	/* Between passes a step only keeps the heartbeat going. */
-	poller.step_at = link_conn(poller.link) != NULL ? after_ms(acemq_heartbeat * INT64CONST(500)) : DT_NOEND;
+	poller.step_at =
+	    link_conn(poller.link) != NULL ? after_ms(link_shortest_heartbeat_s() * INT64CONST(500)) : DT_NOEND;
 	if (!poller.in_pass)
 		return NULL;
 	poller.in_pass = false;

@@ -556,7 +556,7 @@ TimestampTz
 publisher_next_deadline(const Publisher *publisher)
 {
 	/* Heartbeats are sent by polling. */
-	TimestampTz at = publisher->now + (int64) Max(link_heartbeat_s(), 1) * USECS_PER_SEC / 2;
+	TimestampTz at = publisher->now + (int64) Max(link_shortest_heartbeat_s(), 1) * USECS_PER_SEC / 2;
 
 	if (link_conn(publisher->link) == NULL)
 		return 0;

@@ -35,14 +35,13 @@
 #include "mb/pg_wchar.h"
 #include "utils/memutils.h"
 
-#define RETRY_FIRST_MS    250
-#define RETRY_MAX_MS      5000
-#define DRAIN_TIMEOUT_MS  20000 /* for a standby; a running handler is bounded by its own timeout */
-#define NO_SPILL_MS       60000
-#define RECOVERY_MS       3000
-#define MIN_RIVAL_WAIT_MS 10000
-#define STREAM_IDLE_MS    10000 /* see renew_if_idle() */
-#define RENEWAL_MS        2000  /* one that takes longer shows in the consumer's state */
+#define RETRY_FIRST_MS   250
+#define RETRY_MAX_MS     5000
+#define DRAIN_TIMEOUT_MS 20000 /* for a standby; a running handler is bounded by its own timeout */
+#define NO_SPILL_MS      60000
+#define RECOVERY_MS      3000
+#define STREAM_IDLE_MS   10000 /* see renew_if_idle() */
+#define RENEWAL_MS       2000  /* one that takes longer shows in the consumer's state */
 
 /* This much of a consumer's backlog stays in memory even if others have used up the budget. */
 #define RESERVED_BYTES ((Size) 64 * 1024)
@@ -520,8 +519,7 @@ must_wait_for_rivals(Intake *intake, StepClock *clock)
 	{
 		if (intake->rivals_since == 0)
 			intake->rivals_since = clock->now;
-		if (intake->definition.took_over ||
-		    !step_elapsed(clock, intake->rivals_since, Max(link_heartbeat_s() * INT64CONST(3000), MIN_RIVAL_WAIT_MS)))
+		if (intake->definition.took_over || !step_elapsed(clock, intake->rivals_since, link_dead_connection_ms()))
 			return true;
 	}
 	intake->rivals_since = 0;

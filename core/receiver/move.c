@@ -24,9 +24,6 @@
 /* For a message that the broker has routed before the unbind, and not enqueued yet. */
 #define SETTLE_MS 1000
 
-/* A subscription that outlasts this and three heartbeats is alive, and belongs to another application. */
-#define MIN_RIVAL_WAIT_MS 10000
-
 /* A wait this long is shown as a problem. */
 #define REPORT_AFTER_MS 5000
 
@@ -79,9 +76,10 @@ take_empty_look(Move *move, const ConsumerSpec *definition, StepClock *clock)
 		return;
 	if (move->empty_since == 0 || subscription_rival(move->probe) != NULL)
 		move->alone_since = clock->now;
-	finish = move->empty_since != 0 &&
-	         (step_elapsed(clock, move->alone_since, SETTLE_MS) ||
-	          step_elapsed(clock, move->empty_since, Max(link_heartbeat_s() * INT64CONST(3000), MIN_RIVAL_WAIT_MS)));
+
+	/* A subscription that outlasts a dead connection belongs to another application. */
+	finish = move->empty_since != 0 && (step_elapsed(clock, move->alone_since, SETTLE_MS) ||
+	                                    step_elapsed(clock, move->empty_since, link_dead_connection_ms()));
 
 	if (!move_store_advance(definition, finish))
 		move->empty_since = 0;

@@ -281,6 +281,17 @@ def test_the_dead_connection_of_a_server_does_not_fence_it(shop, other, restart)
 
 
 @long
+def test_a_moved_server_waits_for_the_heartbeat_of_its_url(shop):
+    """The broker keeps the dead connection for ten seconds or more, and the setting has one second."""
+    with Proxy(shop.vhost.broker.port) as proxy:
+        shop.configure(url=shop.vhost.url(port=proxy.port) + "?heartbeat=6")
+        await_presence(shop)
+        proxy.link("relay").vanish()
+        move(shop.cluster)
+        assert_relays(shop, shop.cluster)
+
+
+@long
 def test_a_snapshot_with_a_broker_of_its_own_is_not_fenced(shop, other, broker):
     staging = broker.vhost()
     await_presence(shop)

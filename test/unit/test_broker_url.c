@@ -195,6 +195,17 @@ test_query(void)
 }
 
 static void
+test_longest_heartbeat(void)
+{
+	CHECK(broker_url_longest_heartbeat_s("amqp://u@a", 10) == 10);
+	CHECK(broker_url_longest_heartbeat_s("amqp://u@a?heartbeat=2", 10) == 2);
+	CHECK(broker_url_longest_heartbeat_s("amqp://u@a?heartbeat=2,amqp://u@b", 10) == 10);
+	CHECK(broker_url_longest_heartbeat_s("amqp://u@a,amqp://u@b?heartbeat=30,amqp://u@c?heartbeat=2", 10) == 30);
+	CHECK(broker_url_longest_heartbeat_s("", 10) == 10);
+	CHECK(broker_url_longest_heartbeat_s("no URL", 10) == 10);
+}
+
+static void
 test_long_vhost(void)
 {
 	char url[300] = "amqp://u@h/";
@@ -262,6 +273,7 @@ main(void)
 	RUN(test_bad());
 	RUN(test_lists());
 	RUN(test_query());
+	RUN(test_longest_heartbeat());
 	RUN(test_long_vhost());
 	RUN(test_out_of_memory());
 	RUN(test_noise());
