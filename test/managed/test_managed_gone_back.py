@@ -91,6 +91,26 @@ def test_what_is_harmless_fences_nothing(plain, program):
     assert not any(program.beat(is_answered) for is_answered in (False, True, False, True, True)), "a clock set back"
 
 
+@pytest.mark.parametrize("age", ["12 h", "50 s"])
+def test_a_copy_that_was_resumed_before_the_relay_saw_it_is_not_fenced_again(plain, program, age):
+    """A script restores a dump, resumes it, and half a minute later gives it the name of the relay's database."""
+    plain.sql("UPDATE acemq.relays SET name = 'of production', counters = '{\"published\": 100}';"
+              "INSERT INTO acemq.identity VALUES (0, 0);" + GO_BACK, (age,))
+    plain.sql("SELECT acemq.relay_resume()")
+    plain.sql(GO_BACK + "; SELECT acemq.outbox_add('', 'q', '1')", ("30 s",))
+    assert program.claim() == [(1,)] and not program.beat()
+    assert plain.status()["published"] == 100 + program.beats
+
+    plain.sql(GO_BACK, ("1 h",))
+    assert program.beat(), "a later restore"
+
+
+def test_resuming_a_database_that_is_not_fenced_hides_no_restore(plain, program):
+    plain.sql("SELECT acemq.relay_pause();" + GO_BACK, ("1 h",))
+    plain.sql("SELECT acemq.relay_resume()")
+    assert program.beat()
+
+
 def test_a_failover_soon_after_a_gap_fences_nothing(plain, program):
     """An outage and a step of the clock look the same.  So does the first heartbeat of a relay."""
     program.shift("1 h")
