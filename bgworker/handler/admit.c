@@ -26,6 +26,7 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
+#include "utils/numeric.h"
 #include "utils/timestamp.h"
 
 /* An open transaction on the same key is usually another handler, about to commit. */
@@ -195,6 +196,19 @@ read_content(Admission *admission, const Attempt *attempt, Content *content)
 		content_parse(&attempt->message, content);
 }
 
+static bool
+is_sure_of_version(const Definition *consumer, const char *subject, int32 version)
+{
+	Jsonb *subjects = (Jsonb *) consumer->sure_versions;
+	JsonbValue number = {.type = jbvNumeric};
+	JsonbValue versions;
+
+	if (subjects == NULL || getKeyJsonValueFromContainer(&subjects->root, subject, strlen(subject), &versions) == NULL)
+		return true;
+	number.val.numeric = int64_to_numeric(version);
+	return findJsonbValueFromContainer(versions.val.binary.data, JB_FARRAY, &number) != NULL;
+}
+
 /* Only a payload that fits a version which the consumer is sure to know spares the SQL function. */
 static const char *
 schema_refusal(const Attempt *attempt, WireBytes json, Jsonb *payload)
@@ -202,9 +216,8 @@ schema_refusal(const Attempt *attempt, WireBytes json, Jsonb *payload)
 	const Received *message = &attempt->message;
 	const char *deploy = attempt->consumer->deploy;
 	const char *subject = header_bytes_to_text(message->type.data, message->type.len);
-	const WireField *newest = wire_table_find(&attempt->consumer->newest_named, server_text_to_utf8(subject));
 
-	if ((newest == NULL || message->version <= newest->value.integer) &&
+	if (is_sure_of_version(attempt->consumer, subject, message->version) &&
 	    validator_accepts(subject, message->version, json, payload))
 		return NULL;
 	return validator_ask("_received_refusal", 5, (Oid[]){TEXTOID, TEXTOID, INT4OID, BYTEAOID, TEXTOID},

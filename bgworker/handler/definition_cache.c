@@ -43,7 +43,7 @@ static SavedPlan select_consumer = {
     " coalesce(array_position('{stop,skip}', on_error), 0)::bigint,"
     " batch_size IS NOT NULL, greatest(batch_size::bigint, shared_calls::bigint, 1),"
     " dead_letters = 'table', stop_after::bigint, skips::jsonb,"
-    " ordered_by::text, deploy::text, acemq._newest_named(deploy::text COLLATE \"default\")"
+    " ordered_by::text, deploy::text, acemq._sure_versions(deploy::text COLLATE \"default\", id::uuid)"
     " FROM acemq.consumer WHERE id = $1",
     1, {UUIDOID}};
 /* clang-format on */
@@ -65,6 +65,7 @@ read_row(void)
 {
 	Definition *consumer = palloc0(sizeof(Definition));
 	int column = 0;
+	Datum versions;
 	bool isnull;
 
 	consumer->name = spi_text(0, ++column);
@@ -97,7 +98,8 @@ read_row(void)
 	read_object(++column, &consumer->skips);
 	consumer->ordered_by = spi_text(0, ++column);
 	consumer->deploy = spi_text(0, ++column);
-	read_object(++column, &consumer->newest_named);
+	versions = spi_value(0, ++column, &isnull);
+	consumer->sure_versions = isnull ? NULL : PG_DETOAST_DATUM_COPY(versions);
 	consumer->key = selector_parse(consumer->key_text);
 	consumer->activity = psprintf("acemq consumer \"%s\"", consumer->name);
 	return consumer;

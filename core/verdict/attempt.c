@@ -151,6 +151,7 @@ attempt_schema_envelope(const Attempt *attempt)
 	StringInfo json = makeStringInfo();
 
 	put(json, NULL, "{");
+	put_text(json, "consumer", attempt->consumer->name);
 	put_bool(json, "is_for_saga", attempt->consumer->mode == MODE_SAGA);
 	put_bool(json, "may_lack_payload",
 	         attempt->consumer->takes_message && !content_type_is_json(message->properties.content_type));

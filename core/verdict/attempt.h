@@ -70,7 +70,7 @@ extern WireBytes attempt_json_to_check(const Attempt *attempt, const Content *co
 
 /*
  * What else acemq._received_refusal() needs to know, as a JSON object in the database encoding.  It has
- * some attributes, properties and headers under their names in acemq.message, and "is_for_saga".
+ * some attributes, properties and headers under their names in acemq.message, "consumer" and "is_for_saga".
  * "may_lack_payload" says that the handler would get a body that does not parse, with a null payload.
  */
 extern char *attempt_schema_envelope(const Attempt *attempt);

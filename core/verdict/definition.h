@@ -63,8 +63,8 @@ typedef struct Definition
 	char *scope;
 	char *ordered_by; /* or NULL */
 
-	char *deploy;           /* or NULL */
-	WireTable newest_named; /* the extension's copy of acemq._newest_named() */
+	char *deploy;                  /* or NULL */
+	struct varlena *sure_versions; /* the extension's copy of acemq._sure_versions(), or NULL */
 
 	int32 max_attempts;
 	int64 retry_delay;

@@ -6,44 +6,15 @@ import random
 
 import pytest
 
-from checks import await_empty_outbox, await_until
 from cluster import fetch
 from consuming import await_consumer, await_effects, await_lock_wait, call, handler, publish
-from deploying import changes, deploy, script, service, without_end
+from deploying import changes, deploy, script, without_end
 from failures import error_of
 from managed import relaying_database
+from schema_releases import (CENTS, EUROS, UNKNOWN, VERSIONS, WITH_NOTE, Releases, add, history_of, level, outcomes,
+                             receiver, schemas)
 
 pytestmark = pytest.mark.both_installs
-
-CENTS = {"type": "object", "required": ["amount"], "properties": {"amount": {"type": "integer"}}}
-WITH_NOTE = CENTS | {"properties": CENTS["properties"] | {"note": {"type": "string"}}}
-EUROS = WITH_NOTE | {"properties": WITH_NOTE["properties"] | {"amount": {"type": "number"}}}
-VERSIONS = [CENTS, WITH_NOTE, EUROS]
-UNKNOWN = 'could not be handled: subject "paid" has no JSON schema of version '
-
-
-def schemas(*definitions, first=1):
-    return [f"schema_register_as('paid', {version}, 'json-schema', '{json.dumps(definition)}')"
-            for version, definition in enumerate(definitions, first)]
-
-
-def level(name):
-    return f"schema_set_compatibility('paid', '{name}')"
-
-
-def receiver(name="billing", **options):
-    return service(name, name, ["paid"], **{"dead_letters": "table", **options})
-
-
-def add(db, version, payload='{"amount": 50}'):
-    return call(db, "outbox_add", "orders", "paid", payload, version=version)
-
-
-def outcomes(db, *versions, name="billing"):
-    """What a drain makes of a message of each version."""
-    for version in versions:
-        add(db, version)
-    return [row[0] for row in db.sql("SELECT outcome FROM acemq.test_drain() WHERE consumer = %s", (name,))]
 
 
 @pytest.mark.quick
@@ -219,57 +190,9 @@ def shop(db):
         yield database
 
 
-class Releases:
-    """A sender and a receiver that are each at one version of a history.  `meanings` says who can read what."""
-
-    def __init__(self, shop, books, definitions, meanings, **options):
-        self.shop, self.books = shop, books
-        self.definitions, self.meanings, self.options = definitions, meanings, options
-        self.sent = 0
-        books.sql("CREATE TABLE booked (version integer, reader integer)")
-
-    def file(self, version):
-        """A team that wants a breaking version lowers the level for it, and then raises it again."""
-        return [level("none"), *schemas(*self.definitions[:version]), level("full")]
-
-    def release_sender(self, version):
-        deploy(self.shop, "declare_exchange('orders')", *self.file(version))
-        self.sends = version
-
-    def release_receiver(self, version):
-        self.books.sql(f"""CREATE OR REPLACE FUNCTION book_{version}(m acemq.message) RETURNS void LANGUAGE sql
-                           AS 'INSERT INTO public.booked VALUES (m.version, {version})'""")
-        deploy(self.books, *self.file(version), *receiver(handler=f"book_{version}", **self.options))
-        self.reads = version
-
-    def send(self, count=1):
-        self.shop.sql("SELECT acemq.outbox_add('orders', 'paid', '{\"amount\": 50}', version => %s)"
-                      " FROM generate_series(1, %s)", (self.sends, count))
-        self.sent += count
-
-    def settle(self):
-        """The number of dead letters, once each message is booked or is one."""
-        await_empty_outbox(self.shop)
-        await_until(lambda: self.books.value("SELECT (SELECT count(*) FROM booked) + count(*) FROM acemq.dead_letters")
-                    == self.sent)
-        return self.books.value("SELECT count(*) FROM acemq.dead_letters")
-
-    def can_read(self, reader, version):
-        return version <= reader or self.meanings[reader - 1] == self.meanings[version - 1]
-
-    def misread(self):
-        return [row for row in self.books.sql("SELECT reader, version FROM booked") if not self.can_read(*row)]
-
-    def begin(self):
-        self.release_sender(1)
-        self.release_receiver(1)
-        await_consumer(self.books, "billing", state="consuming")
-
-
 @pytest.mark.long_only
 def test_at_full_an_optional_field_passes_in_any_order_and_euros_wait(db, shop):
-    releases = Releases(shop, db, VERSIONS, ["cents", "cents", "euros"], ordered_by="routing_key")
-    releases.begin()
+    releases = Releases(shop, db, history_of(["compatible", "breaking"]), ordered_by="routing_key")
     for sends, reads in (2, 1), (2, 2), (2, 1), (1, 1), (1, 2), (2, 2), (1, 2):
         releases.release_sender(sends)
         releases.release_receiver(reads)
@@ -285,21 +208,27 @@ def test_at_full_an_optional_field_passes_in_any_order_and_euros_wait(db, shop):
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in range(1, 6))])
 def test_no_history_gives_a_handler_a_version_that_it_cannot_read(db, shop, seed, by_size):
-    """Every version takes the amount 50, but each breaking one means something else by it."""
-    choose = random.Random(seed)
-    meanings = [0]
-    for is_breaking in choose.sample([True] * 2 + [False] * 3, 5):
-        meanings.append(meanings[-1] + is_breaking)
-    definitions = [CENTS | {"properties": {"amount": {"type": "number", "maximum": 100 + meaning},
-                                           **{f"note{n}": {"type": "string"} for n in range(version)}}}
-                   for version, meaning in enumerate(meanings)]
-    releases = Releases(shop, db, definitions, meanings, concurrency=2)
-    releases.begin()
-    for _ in range(by_size(gate=10, release=40, long=200)):
-        # One side changes while messages are on their way.
+    def change(side, release):
+        """One side changes while messages are on their way."""
         releases.send(20)
-        choose.choice([releases.release_sender, releases.release_receiver])(choose.randint(1, len(meanings)))
+        side(release)
         before = releases.settle()
         releases.send()
         assert releases.settle() - before == (not releases.can_read(releases.reads, releases.sends))
         assert releases.misread() == []
+
+    choose = random.Random(seed)
+    history = history_of(choose.sample(["breaking", "compatible"], 2)
+                         + choose.sample(["breaking", "compatible", "new key", "drop"], 4)
+                         + choose.sample(["new key", "drop"], 2))
+    releases = Releases(shop, db, history, concurrency=2)
+    sides = [releases.release_receiver, releases.release_sender]
+    # A release first goes out after the one before it.  Only a receiver can begin with a new subject.
+    for release, named in enumerate(history[1:], 1):
+        for side in sides if named[-1].version == 1 else choose.sample(sides, 2):
+            change(side, release)
+    for side in sides:
+        change(side, 0)
+        change(side, len(history) - 1)
+    for _ in range(by_size(gate=6, release=40, long=200)):
+        change(choose.choice(sides), choose.randrange(len(history)))

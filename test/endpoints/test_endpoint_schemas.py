@@ -1,9 +1,11 @@
 """An endpoint gets only the versions of a schema that a SQL handler would get."""
 
+import json
+
 import pytest
 
 from consuming import await_consumer, call, publish
-from endpoint_app import define
+from endpoint_app import ROLE, define
 
 pytestmark = pytest.mark.both_installs
 
@@ -18,6 +20,10 @@ def test_an_endpoint_waits_at_a_version_that_it_cannot_read(db, app, relay):
 
     publish(db, {}, message_id="m1", type="paid", headers={"acemq-is-reply": "true"})
     call(db, "schema_register_as", "paid", 3, "json-schema", '{"required": ["order"], "title": "euros"}')
+    # The route's old instances may still run.  This is what the hosts call while a consumer is stopped.
+    db.sql("SELECT acemq._resume_at_known_versions()")
+    assert db.value("SELECT stopped IS NOT NULL FROM acemq.consumer") and app.accepted == []
+    call(db, "consumer_resume", "q")
     await_consumer(db, acked=2)
     assert sorted(message["id"] for message in app.accepted) == ["m0", "m1"]
 
@@ -29,3 +35,27 @@ def test_unlabelled_json_that_does_not_parse_is_not_posted(db, app, relay):
         publish(db, body, message_id=name, type="paid", content_type=None)
     await_consumer(db, rejected=1, acked=1)
     assert [message["id"] for message in app.accepted] == ["text"]
+
+
+def test_an_endpoint_gets_nothing_that_only_another_release_could_read(db, app, relay):
+    def release(keys, *schemas):
+        db.sql("SELECT acemq.deploy_begin(), acemq.declare_exchange('e'), acemq.declare_queue('q', 'classic');"
+               "SELECT acemq.bind('q', 'e', key) FROM unnest(%s) key;"
+               "SELECT acemq.schema_register_as(s ->> 0, (s ->> 1)::integer, 'json-schema', s ->> 2)"
+               " FROM jsonb_array_elements(%s) s;"
+               "SELECT acemq.consumer_define('q', 'q', 'acemq.endpoint', %s), acemq.deploy_end()",
+               (keys, json.dumps(schemas), json.dumps({"run_as": ROLE, "dead_letters": "table"})))
+
+    cents, euros = {"required": ["cents"]}, {"required": ["euros"]}
+    keys = ["paid", "refunded", "paid.v2"]
+    release(keys[:2])
+    release(keys, ("paid", 1, cents), ("paid", 2, euros), ("refunded", 1, cents), ("refunded", 2, euros),
+            ("paid.v2", 1, euros))
+    release(keys, ("refunded", 2, euros))
+    await_consumer(db, state="consuming")
+    db.sql("SELECT acemq.topology_wait('1 min')")
+    for key, version, field in [("paid", 1, "cents"), ("paid", 2, "euros"), ("refunded", 1, "cents"),
+                                ("refunded", 2, "euros"), ("paid.v2", 1, "euros")]:
+        publish(db, {field: 1}, key, "e", message_id=f"{key} {version}", headers={"x-acemq-version": version})
+    await_consumer(db, acked=2, rejected=3)
+    assert sorted(message["id"] for message in app.accepted) == ["paid 1", "refunded 2"]

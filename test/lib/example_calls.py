@@ -268,6 +268,7 @@ EXAMPLES = {
     "schema_by_id": call("1"),
     "schema_versions": call("'s'"),
     "schema_correct": call("'j'", "1", "'true'"),
+    "schema_stop_check": call("'j'"),
     "schema_validate": call("'j'", "'1'"),
     "schema_check": call("'s'", "'\"long\"'"),
     "avro_encode": call("'s'", "'1'"),

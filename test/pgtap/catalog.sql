@@ -42,7 +42,7 @@ SELECT set_eq($$SELECT unnest(extconfig)::regclass::text FROM pg_extension WHERE
                     'acemq.schema_registry_seq', 'acemq.claim_check', 'acemq.consumer', 'acemq.consumer_position',
                     'acemq.declaration', 'acemq.former_queue', 'acemq.former_consumer', 'acemq.deploy_claim',
                     'acemq.deploy_version', 'acemq.state', 'acemq.state_view', 'acemq.schema_validator',
-                    'acemq.validator_detail', 'acemq.deploy_schema', 'acemq.reply_queue',
+                    'acemq.validator_detail', 'acemq.deploy_schema', 'acemq.schema_guard', 'acemq.reply_queue',
                     'acemq.idempotency_result', 'acemq.saga', 'acemq.saga_run'], 'pg_dump takes the data along');
 SELECT is_empty($$SELECT c.oid::regclass FROM pg_class c WHERE relnamespace = 'acemq'::regnamespace AND relkind = 'r'
                   AND NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'acemq' AND c.oid = ANY (extconfig))

@@ -76,7 +76,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_tester
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_stores'$$,
               ARRAY['idempotency_claim', 'idempotency_first_time', 'idempotency_confirm', 'idempotency_forget', 'idempotency_confirmed',
                     'idempotency_begin', 'idempotency_finish', 'schema_register_as',
-                    'schema_check', 'schema_validate', 'schema_correct',
+                    'schema_check', 'schema_validate', 'schema_correct', 'schema_stop_check',
                     'avro_encode', 'avro_decode', 'avro_bundle', 'encrypt', 'decrypt', 'key_id',
                     'schema_register', 'schema_latest', 'schema_by_id', 'schema_versions', 'claim_check_put', 'claim_check_get',
                     'claim_check_delete', 'claim_check_encode', 'claim_check_decode', 'claim_check_key', 'partition',

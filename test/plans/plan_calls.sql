@@ -165,7 +165,7 @@ SELECT acemq.schema_latest('s'), acemq.schema_versions('s'), acemq.schema_by_id(
 -- == json_schema
 SELECT acemq.schema_set_compatibility('j', 'full'), acemq.schema_register_as('j', 1, 'json-schema', '{}');
 SELECT acemq.schema_check('j', 'true'), acemq.schema_validate('j', '1', 2), acemq.outbox_add('', 'sink', '1', 'j');
-SELECT acemq.schema_correct('j', 1, '{"title": "j"}');
+SELECT acemq.schema_correct('j', 1, '{"title": "j"}'), acemq.schema_stop_check('j');
 -- == avro extension
 SELECT acemq.schema_register('s', 'avro', '"int"');
 SELECT acemq.avro_decode(acemq.avro_encode('s', '1'), 's', 1), acemq.avro_bundle('"int"', '{}'),

@@ -29,3 +29,18 @@ def test_a_deploy_that_0_7_0_took_for_renamed_gets_nothing_back(own_cluster, ins
             assert db.sql(f"BEGIN; {earlier} {deploy('new', *TOPOLOGY[:-1], *rest)}") == [("removed", "e -> q (b)")]
             db.sql("ROLLBACK")
         assert [action for action, _ in db.sql(deploy("new"))] == ["removed"] * 4
+
+
+@pytest.mark.long_only
+@pytest.mark.both_installs
+def test_the_schemas_that_2_1_0_has_named_are_rolled_back_as_far_as_it_knew_them(own_cluster, install):
+    """It did not record that the subject b came with its binding, but it knew that version 2 of a is breaking."""
+    schemas = [f"""schema_register_as('{subject}', {version}, 'json-schema', '{{"required": ["{field}"]}}')"""
+               for subject, version, field in [("a", 1, "cents"), ("a", 2, "euros"), ("b", 1, "euros")]]
+    with upgrading(own_cluster, install, "2.1.0") as (db, connection, upgrade):
+        db.sql("CREATE FUNCTION handle(jsonb) RETURNS void LANGUAGE sql AS ''")
+        db.sql(deploy("shop", *TOPOLOGY[:-1], CONSUMER))
+        db.sql(deploy("shop", *schemas, *TOPOLOGY, CONSUMER))
+        fetch(connection, upgrade)
+        assert db.sql(deploy("shop", *schemas, *TOPOLOGY, CONSUMER)) == []
+        assert db.sql(deploy("shop", *TOPOLOGY, CONSUMER)) == [("changed", "a"), ("removed", "b")]

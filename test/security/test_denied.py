@@ -96,7 +96,7 @@ def test_every_relation(shop, role):
                            "schema_compatibility", "dead_letter", "dead_letter_id_seq", "former_queue",
                            "former_consumer", "deploy_claim", "deploy_version", "idempotency_result", "state",
                            "state_view", "schema_validator", "validator_detail", "deploy_schema",
-                           "reply_queue"}}.get(role, set())
+                           "schema_guard", "reply_queue"}}.get(role, set())
     relations = dict(shop.sql("SELECT relname::text, relkind::text FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
                               " AND relkind IN ('r', 'v', 'S')"))
     if shop.is_plain:  # pg_dump reads all its tables, and needs the role that installed it or the set backup

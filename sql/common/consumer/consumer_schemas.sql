@@ -1,17 +1,69 @@
 -- Which received messages have a JSON schema, and which of its versions a consumer knows.
 --
 -- This is the rule for all that receive: SQL handlers, endpoints and test_drain().  A host may
--- skip it only for a type without validators, or for a payload that fits its own version, if that is no
--- higher than the newest that the consumer's deploy names.
+-- skip it only for a type without validators, or for a payload that fits its own version, if
+-- _sure_versions() allows that.
 
-CREATE OR REPLACE FUNCTION acemq._newest_named(deploy text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+-- ---- the versions that a consumer knows ----
+
+-- It is the newest named version for a higher one, and the next named version for one that the deploy
+-- has dropped.  Null if the deploy names the version itself, or has no say.  The planner inlines this.
+CREATE OR REPLACE FUNCTION acemq._nearest_named(deploy text, subject text, version integer)
+    RETURNS TABLE (nearest integer) LANGUAGE sql STABLE
+AS $$
+    SELECT CASE WHEN $3 > max(d.version) FILTER (WHERE d.is_named)
+                THEN max(d.version) FILTER (WHERE d.is_named)
+                WHEN bool_or(d.version = $3 AND NOT d.is_named)
+                THEN min(d.version) FILTER (WHERE d.is_named AND d.version > $3) END
+    FROM acemq.deploy_schema d WHERE d.subject = $2 AND d.deploy = $1
+$$;
+COMMENT ON FUNCTION acemq._nearest_named IS
+    'internal: the version that a deploy names in place of that of a message';
+
+-- Of a subject that is not in the result, all versions are sure.
+CREATE OR REPLACE FUNCTION acemq._sure_versions(deploy text, consumer uuid) RETURNS jsonb
+    LANGUAGE plpgsql STABLE SET jit = off
+AS $$
 BEGIN
-    RETURN (SELECT jsonb_object_agg(subject, version)
-            FROM (SELECT d.subject, max(d.version) AS version FROM acemq.deploy_schema d
-                  WHERE d.deploy = $1 AND d.is_named GROUP BY d.subject) newest);
+    RETURN (
+        SELECT jsonb_object_agg(subject, ARRAY(
+            SELECT v.version
+            FROM acemq.schema_validator v, acemq._nearest_named($1, v.subject, v.version)
+            WHERE v.subject = limited.subject AND nearest IS NULL
+              AND g.routes IS NULL AND (v.version > g.readable) IS NOT TRUE))
+        FROM (SELECT DISTINCT d.subject FROM acemq.deploy_schema d WHERE d.deploy = $1 AND d.is_named) named
+        FULL JOIN (SELECT * FROM acemq.schema_guard g WHERE g.consumer = $2 AND g.is_active) g
+            USING (subject) AS limited);
 END $$;
-COMMENT ON FUNCTION acemq._newest_named IS
-    'internal: the highest version of each subject that a deploy names; null if it names none';
+COMMENT ON FUNCTION acemq._sure_versions IS
+    'internal: for each subject, the versions that a consumer takes whenever their payload fits';
+
+-- See deploy_guards.sql.  _has_awaited_version() reads the error.
+CREATE OR REPLACE FUNCTION acemq._guard_refusal(
+    subject text, version integer, oldest_reader bigint, envelope jsonb)
+    RETURNS acemq._refusal LANGUAGE plpgsql STABLE
+AS $$
+DECLARE
+    guard acemq.schema_guard;
+BEGIN
+    SELECT g.* INTO guard FROM acemq.consumer c JOIN acemq.schema_guard g ON g.consumer = c.id
+    WHERE c.name = envelope ->> 'consumer' AND g.subject = $1 AND g.is_active;
+    IF guard.routes @> jsonb_build_array(jsonb_build_object(
+           'exchange', envelope ->> 'exchange', 'routing_key', concat(envelope ->> 'routing_key')))
+       OR guard.readable = 0
+       OR version > guard.readable AND NOT EXISTS (
+           SELECT FROM acemq.validator_detail v WHERE v.subject = $1 AND v.version = $2
+           AND greatest(v.oldest_reader, $3, 1) <= guard.readable) THEN
+        RETURN ROW('AQ001',
+                   format('subject "%s" %s %s, since the deploy no longer names that subject',
+                          subject, acemq._error_text('unknown_version'), version),
+                   'Deploy a release that registers it, or call acemq.schema_stop_check().'
+                  )::acemq._refusal;
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._guard_refusal IS
+    'internal: the error for a message that only a release which was rolled back could read, or null';
 
 -- ---- messages that repeat the type of another ----
 
@@ -50,11 +102,12 @@ COMMENT ON FUNCTION acemq._is_reply IS 'internal: whether a message answers a re
 -- ---- the check ----
 
 -- As attempt_schema_envelope(), for callers that have the message as a value.
-CREATE OR REPLACE FUNCTION acemq._schema_envelope(m acemq.message, is_for_saga boolean) RETURNS text
-    LANGUAGE sql STABLE
+CREATE OR REPLACE FUNCTION acemq._schema_envelope(m acemq.message, consumer text, is_for_saga boolean)
+    RETURNS text LANGUAGE sql STABLE
 AS $$
     SELECT (coalesce(m.headers, '{}') || jsonb_build_object(
-        'is_for_saga', is_for_saga, 'exchange', m.exchange, 'routing_key', m.routing_key,
+        'consumer', consumer, 'is_for_saga', is_for_saga,
+        'exchange', m.exchange, 'routing_key', m.routing_key,
         'causation_id', m.causation_id, 'reply_to', m.reply_to,
         'may_lack_payload', NOT acemq._is_json_type(m.content_type),
         'route_position', m.properties -> 'route_position'))::text
@@ -78,8 +131,10 @@ DECLARE
     payload jsonb := parsed.payload;
     refusal acemq._refusal;
     validator acemq._validator;
-    newest_named integer;
+    nearest_named integer;
+    is_sure boolean := true;
     facts jsonb;
+    oldest_reader bigint;
 BEGIN
     IF payload IS NULL AND NOT (envelope::jsonb @> '{"may_lack_payload": true}'
                                 AND acemq._is_json_document(body)) THEN
@@ -90,9 +145,14 @@ BEGIN
     END IF;
     -- The row as one value would also fetch the large columns, which most messages do not need.
     SELECT * INTO validator FROM acemq._validators() v WHERE v.subject = $2 AND v.version = $3;
-    SELECT max(d.version) INTO newest_named FROM acemq.deploy_schema d
-    WHERE d.subject = $2 AND d.deploy = $1 AND d.is_named;
-    IF (version > newest_named) IS NOT TRUE AND acemq._validator_accepts(validator, payload) THEN
+    PERFORM FROM acemq.deploy_schema d
+    WHERE d.subject = $2 AND d.deploy = $1 AND d.version = $3 AND d.is_named;
+    IF NOT FOUND AND deploy IS NOT NULL THEN
+        SELECT nearest, nearest IS NULL AND NOT EXISTS (
+                   SELECT FROM acemq.schema_guard g WHERE g.subject = $2 AND g.is_active)
+        INTO nearest_named, is_sure FROM acemq._nearest_named($1, $2, $3);
+    END IF;
+    IF is_sure AND acemq._validator_accepts(validator, payload) THEN
         RETURN NULL;
     END IF;
 
@@ -100,9 +160,12 @@ BEGIN
     IF acemq._is_reply(subject, facts) OR acemq._is_step_result(facts) THEN
         RETURN NULL;
     END IF;
-    refusal := acemq._schema_verdict(
-        subject, version, payload, true, true, newest_named,
-        substring(facts ->> 'acemq-oldest-reader' FROM '^[0-9]{1,18}$')::bigint);
+    oldest_reader := substring(facts ->> 'acemq-oldest-reader' FROM '^[0-9]{1,18}$');
+    refusal := acemq._guard_refusal(subject, version, oldest_reader, facts);
+    IF refusal.message IS NOT NULL THEN
+        RETURN refusal;
+    END IF;
+    refusal := acemq._schema_verdict(subject, version, payload, true, true, nearest_named, oldest_reader);
     IF payload IS NULL AND refusal.sqlstate = '22023' THEN
         refusal.message := format('%s (%s)', refusal.message, parsed.problem);
     END IF;
@@ -123,29 +186,36 @@ COMMENT ON FUNCTION acemq._subjects_digest IS 'internal: a number that changes w
 -- ---- going on after an unknown version ----
 
 -- Null unless a consumer has stopped at a version that it did not know.  The error of _schema_verdict()
--- then begins like this, and may go on in one of two ways:
+-- or _guard_refusal() then begins like this, and may go on in one of these ways:
 --
 --   could not be handled: subject "paid" has no JSON schema of version 3
 --       , and only version 2 or later can read it
 --       , so version 1 was tried: ...
-CREATE OR REPLACE FUNCTION acemq._has_awaited_version(deploy text, error text) RETURNS boolean
-    LANGUAGE plpgsql
+--       , since the deploy no longer names that subject
+CREATE OR REPLACE FUNCTION acemq._has_awaited_version(consumer uuid, deploy text, error text)
+    RETURNS boolean LANGUAGE plpgsql
 AS $$
+#variable_conflict use_variable
 DECLARE
     before_subject constant text := acemq._error_text('unusable') || ': subject "';
     after_subject constant text := format('" %s ', acemq._error_text('unknown_version'));
     subject constant text := substr(split_part(error, after_subject, 1), length(before_subject) + 1);
     numbers constant text[] := regexp_match(
-        split_part(error, after_subject, 2), '^([0-9]+)(, and only version ([0-9]+)|, so version ([0-9]+)){0,1}');
+        split_part(error, after_subject, 2),
+        '^([0-9]+)(, and only version ([0-9]+)|, so version ([0-9]+)|(, since the deploy no longer)){0,1}');
     choice record;
 BEGIN
     IF numbers IS NULL OR NOT starts_with(error, before_subject) THEN
         RETURN NULL;
     ELSIF NOT EXISTS (SELECT FROM acemq.schema_versions(subject)) THEN
         RETURN NULL;  -- The subject is unprintable, and the error does not have its exact text.
+    ELSIF numbers[5] IS NOT NULL AND EXISTS (
+        SELECT FROM acemq.schema_guard g WHERE g.subject = subject AND g.consumer = $1 AND g.is_active) THEN
+        RETURN false;
     END IF;
-    choice := acemq._schema_choice(subject, numbers[1]::integer, true,
-                                   (acemq._newest_named(deploy) ->> subject)::integer, numbers[3]::bigint);
+    SELECT c.* INTO choice
+    FROM acemq._nearest_named(deploy, subject, numbers[1]::integer),
+         acemq._schema_choice(subject, numbers[1]::integer, true, nearest, numbers[3]::bigint) c;
     RETURN NOT choice.is_enforced
         OR choice.chosen IS NOT NULL AND choice.chosen IS DISTINCT FROM numbers[4]::integer;
 END $$;
@@ -154,6 +224,9 @@ COMMENT ON FUNCTION acemq._has_awaited_version IS
 
 -- The hosts call this while a consumer is stopped.  If the registration did, it would keep the
 -- consumer's row locked, and would miss a consumer that stops just before its commit.
+--
+-- An endpoint waits for consumer_resume(), because the deploy that registers a version runs before the
+-- application's old instances have gone.
 CREATE OR REPLACE FUNCTION acemq._resume_at_known_versions(OUT is_any_waiting boolean)
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
@@ -166,9 +239,9 @@ BEGIN
         SELECT c.id, c.xmin::text AS generation, c.deploy,
                coalesce(c.stopped ->> 'error', substring(p.error FROM '^failed at offset [0-9]+: (.*)')) AS error
         FROM acemq.consumer c LEFT JOIN acemq.consumer_position p ON p.consumer = c.id
-        WHERE c.stopped IS NOT NULL OR p.error IS NOT NULL
+        WHERE (c.stopped IS NOT NULL OR p.error IS NOT NULL) AND NOT acemq._is_endpoint(c.handler)
     LOOP
-        is_known := acemq._has_awaited_version(halt.deploy COLLATE "default", halt.error);
+        is_known := acemq._has_awaited_version(halt.id, halt.deploy COLLATE "default", halt.error);
         CONTINUE WHEN is_known IS NULL;
         IF is_known AND EXISTS (SELECT FROM acemq.consumer c WHERE c.id = halt.id
                                 AND c.xmin::text = halt.generation FOR UPDATE SKIP LOCKED) THEN

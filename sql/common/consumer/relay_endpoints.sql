@@ -46,7 +46,7 @@ BEGIN
             problem := acemq._id_conflict(marks ->> stored[place], types[place]);
             state := CASE WHEN problem IS NULL THEN 'duplicate' ELSE 'invalid' END;
         ELSIF checks[place] IS NOT NULL THEN
-            problem := acemq._endpoint_refusal(c.deploy COLLATE "default", m, checks[place]);
+            problem := acemq._endpoint_refusal(c.name, c.deploy COLLATE "default", m, checks[place]);
             state := CASE WHEN problem IS NULL THEN 'new' ELSE 'invalid' END;
         END IF;
         IF state = 'new' AND m.type IS NOT NULL THEN
@@ -63,12 +63,13 @@ COMMENT ON FUNCTION acemq._consume_admit IS
     'internal: finds the duplicates among the messages of an endpoint, and writes the requests';
 
 -- A payload that is too deep or too large to be checked must not fail the other messages.
-CREATE OR REPLACE FUNCTION acemq._endpoint_refusal(deploy text, m acemq.message, body bytea)
+CREATE OR REPLACE FUNCTION acemq._endpoint_refusal(
+    consumer text, deploy text, m acemq.message, body bytea)
     RETURNS text LANGUAGE plpgsql
 AS $$
 BEGIN
     RETURN (acemq._received_refusal(deploy, m.type, m.version, body,
-                                    acemq._schema_envelope(m, false))).message;
+                                    acemq._schema_envelope(m, consumer, false))).message;
 EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
     RETURN SQLERRM;
 END $$;

@@ -109,7 +109,10 @@ BEGIN
     UPDATE acemq.deploy_item i SET is_named = true WHERE i.deploy = deploy AND i.kind = kind AND i.name = name;
     IF NOT FOUND THEN
         INSERT INTO acemq.deploy_item
-        VALUES (deploy, kind, name, true, (SELECT d.definition FROM acemq._deployable d WHERE d.kind = kind AND d.name = name), true);
+        VALUES (deploy, kind, name, true,
+                CASE WHEN kind = 'schema' THEN acemq._schema_before(deploy, name)
+                     ELSE (SELECT d.definition FROM acemq._deployable d WHERE d.kind = kind AND d.name = name) END,
+                true);
     END IF;
 END
 $$;
@@ -225,6 +228,7 @@ BEGIN
             RETURN NEXT;
         END IF;
     END LOOP;
+    PERFORM acemq._update_guards(this, successions);
     RETURN QUERY SELECT * FROM acemq._omit_schemas(this);
 
     PERFORM acemq._end_version(this, removed, kept);
@@ -249,6 +253,7 @@ AS $$
 DECLARE
     this constant text := (acemq._open_deploy()).name;
     leftovers text[];
+    successions jsonb;
 BEGIN
     IF this IS DISTINCT FROM NEW.name THEN
         RETURN NULL;
@@ -261,7 +266,9 @@ BEGIN
                                    CASE WHEN leftovers[6] IS NOT NULL THEN format(' and %s more', cardinality(leftovers) - 5) END) END,
         hint => 'Run the whole file again in one transaction, and end it with acemq.deploy_end().');
     PERFORM acemq._take_named(this);
-    PERFORM acemq._warn_of_changes(this, acemq._deploy_successions(this));
+    successions := acemq._deploy_successions(this);
+    PERFORM acemq._warn_of_changes(this, successions);
+    PERFORM acemq._update_guards(this, successions);
     PERFORM acemq._refuse_if_warned(this);
     -- If deploy_end() follows after all, it must not undo the moves that have begun here.
     UPDATE acemq.deploy_item i SET before = before || jsonb_build_object('moving_from', c.moving_from)

@@ -1,8 +1,8 @@
 -- Choosing the JSON schema that a payload is checked against.
 --
 -- Registering compiles a schema into a row of acemq.schema_validator, and a subject is checked while it
--- has such rows.  A payload that its validator accepts needs nothing else.  Before one is refused, the
--- registry itself is asked, since a library may have written or deleted rows there.
+-- has such rows with their fingerprints.  A payload that its validator accepts needs nothing else.  Before
+-- one is refused, the registry itself is asked, since a library may have written or deleted rows there.
 
 CREATE OR REPLACE FUNCTION acemq._is_json_schema(format text) RETURNS boolean LANGUAGE sql IMMUTABLE
 AS $$ SELECT translate(lower(format COLLATE "C"), '-_ ', '') = 'jsonschema' $$;
@@ -35,12 +35,25 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._schema_stop_checks IS 'internal: lets all messages of a subject pass';
 
+-- Without its fingerprint, a validator matches no row of the registry, and so refuses nothing.
+CREATE OR REPLACE FUNCTION acemq._schema_suspend_checks(subject text) RETURNS void LANGUAGE sql
+AS $$ UPDATE acemq.schema_validator v SET fingerprint = '' WHERE v.subject = $1 $$;
+COMMENT ON FUNCTION acemq._schema_suspend_checks IS
+    'internal: lets all payloads of a subject pass, but keeps its validators';
+
+CREATE OR REPLACE FUNCTION acemq._schema_is_checked(subject text) RETURNS boolean LANGUAGE plpgsql STABLE
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1 AND v.fingerprint <> '');
+END $$;
+COMMENT ON FUNCTION acemq._schema_is_checked IS 'internal: whether a subject has validators that are in force';
+
 CREATE OR REPLACE FUNCTION acemq._schema_restore_checks(subject text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM acemq._schema_start_check(s, false) FROM acemq._current_schemas($1) s
     WHERE acemq._is_json_schema(s.format);
 END $$;
-COMMENT ON FUNCTION acemq._schema_restore_checks IS 'internal: undoes _schema_stop_checks()';
+COMMENT ON FUNCTION acemq._schema_restore_checks IS 'internal: puts all JSON versions of a subject in force';
 
 -- A file that is rolled back may name a row that has been corrected since.  The correction stays in force.
 CREATE OR REPLACE FUNCTION acemq._schema_check_version(subject text, version integer, must_compile boolean)
@@ -48,7 +61,7 @@ CREATE OR REPLACE FUNCTION acemq._schema_check_version(subject text, version int
 AS $$
 DECLARE
     was_stopped constant boolean := EXISTS (SELECT FROM acemq.deploy_schema d WHERE d.subject = $1)
-                                    AND NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1);
+                                    AND NOT acemq._schema_is_checked(subject);
 BEGIN
     PERFORM acemq._schema_start_check(s, must_compile) FROM acemq._current_schemas(subject) s
     WHERE s.schema_version = version AND acemq._is_json_schema(s.format);
@@ -68,16 +81,17 @@ AS $$
 BEGIN
     IF NOT acemq._is_json_schema(entry.format) OR current_setting('transaction_read_only')::boolean THEN
         RETURN;
-    ELSIF NOT acemq._validator_is_current(entry)
-          OR NOT EXISTS (SELECT FROM acemq.validator_detail
-                         WHERE subject = entry.subject AND version = entry.schema_version
-                           AND entry.id = ANY (compared_with)) THEN
-        PERFORM acemq._schema_check_version(entry.subject::text COLLATE "default", entry.schema_version,
-                                            must_compile);
     END IF;
     IF pg_current_xact_id_if_assigned() IS NOT NULL THEN  -- as in any deploy
         PERFORM acemq._deploy_note('schema', jsonb_build_array(entry.subject, entry.schema_version)::text
                                              COLLATE "default");
+    END IF;
+    IF NOT acemq._validator_is_current(entry)
+       OR NOT EXISTS (SELECT FROM acemq.validator_detail
+                      WHERE subject = entry.subject AND version = entry.schema_version
+                        AND entry.id = ANY (compared_with)) THEN
+        PERFORM acemq._schema_check_version(entry.subject::text COLLATE "default", entry.schema_version,
+                                            must_compile);
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._schema_enforce IS 'internal: has messages checked against a JSON schema';
@@ -92,32 +106,34 @@ COMMENT ON FUNCTION acemq._level_is_forward IS
 -- It is the message's own version, if that is known.  A receiver at a forward level takes a newer one as
 -- the latest that it knows, unless the sender or its own registry has found that this cannot read it.
 --
---   newest_named    by the receiver's deploy.  Higher versions that any deploy has named are unknown
+--   nearest_named   the result of _nearest_named().  If it is higher than the message's version, it is
+--                   chosen.  If it is lower, the versions above it that any deploy has named are unknown
 --   oldest_reader   the header acemq-oldest-reader
 --
 -- `chosen` is null if there is no such version, and `reason` then continues the error's sentence.
 CREATE OR REPLACE FUNCTION acemq._schema_choice(
-    subject text, version integer, is_received boolean, newest_named integer, oldest_reader bigint,
+    subject text, version integer, is_received boolean, nearest_named integer, oldest_reader bigint,
     OUT is_enforced boolean, OUT chosen integer, OUT id integer, OUT has_validator boolean,
     OUT reason text)
     LANGUAGE plpgsql STABLE
 AS $$
 #variable_conflict use_variable
 DECLARE
+    wanted constant integer := greatest(version, nearest_named);
     s record;
     is_hidden boolean := false;
 BEGIN
     is_enforced := false;
     FOR s IN
         SELECT r.id, r.schema_version, v.is_stored IS TRUE AS is_stored, v.oldest,
-               r.schema_version > newest_named AND EXISTS (
+               r.schema_version > nearest_named AND EXISTS (
                    SELECT FROM acemq.deploy_schema d
                    WHERE d.subject = r.subject AND d.version = r.schema_version) AS is_unknown
         FROM acemq.schema_versions(subject) r LEFT JOIN LATERAL (
             SELECT true, v.oldest_reader FROM acemq._validators() v
             WHERE (v.subject, v.version, v.fingerprint) = (r.subject, r.schema_version, r.fingerprint)
             LIMIT 1) v (is_stored, oldest) ON true
-        ORDER BY r.schema_version = version DESC, r.schema_version DESC, r.id DESC
+        ORDER BY r.schema_version = wanted DESC, r.schema_version DESC, r.id DESC
     LOOP
         is_enforced := is_enforced OR s.is_stored;
         IF s.is_unknown AND s.schema_version = version THEN
@@ -130,11 +146,11 @@ BEGIN
         END IF;
         EXIT WHEN is_enforced AND chosen IS NOT NULL;
     END LOOP;
-    IF chosen = version THEN
+    IF chosen = wanted THEN
         RETURN;
     ELSIF (is_received AND chosen < version
            AND acemq._level_is_forward(acemq._schema_level(subject))) IS NOT TRUE THEN
-        reason := CASE WHEN is_hidden THEN format(', since the deploy names none above %s', newest_named) END;
+        reason := CASE WHEN is_hidden THEN format(', since the deploy names none above %s', nearest_named) END;
         chosen := NULL;
     ELSIF oldest_reader > chosen THEN
         reason := format(', and only version %s or later can read it', oldest_reader);
@@ -147,11 +163,11 @@ COMMENT ON FUNCTION acemq._schema_choice IS 'internal: the version that a messag
 -- payload.  _has_awaited_version() reads the errors for an unknown version.
 CREATE OR REPLACE FUNCTION acemq._schema_verdict(
     subject text, version integer, payload jsonb, is_received boolean, needs_validator boolean,
-    newest_named integer, oldest_reader bigint)
+    nearest_named integer, oldest_reader bigint)
     RETURNS acemq._refusal LANGUAGE plpgsql STABLE
 AS $$
 DECLARE
-    choice constant record := acemq._schema_choice(subject, version, is_received, newest_named, oldest_reader);
+    choice constant record := acemq._schema_choice(subject, version, is_received, nearest_named, oldest_reader);
     unknown constant text := format('subject "%s" %s %s', subject, acemq._error_text('unknown_version'), version);
     validator acemq._validator;
     entry acemq.schema_registry;

@@ -180,10 +180,10 @@ BEGIN
         ELSIF m.payload IS NOT NULL AND concat(m.content_type) !~* 'vnd[.]acemq[.]avro' THEN
             reason := (acemq._received_refusal(
                 c.deploy COLLATE "default", m.type, m.version, convert_to(m.payload::text, 'UTF8'),
-                acemq._schema_envelope(m, c.mode = 'saga'))).message;
+                acemq._schema_envelope(m, c.name, c.mode = 'saga'))).message;
         ELSIF c.takes_message AND acemq._is_generic_type(m.content_type) THEN
             reason := (acemq._received_refusal(c.deploy COLLATE "default", m.type, m.version, m.body,
-                                               acemq._schema_envelope(m, c.mode = 'saga'))).message;
+                                               acemq._schema_envelope(m, c.name, c.mode = 'saga'))).message;
         END IF;
         IF reason IS NULL AND c.mode = 'step' THEN
             reason := acemq._test_slip_step(row_id, c.queue, c.pipeline, c.slip_form, NULL, NULL);
