@@ -316,11 +316,11 @@ class Cluster:
         only_our_settings = all(setting.startswith("acemq.") for setting in settings)
         if self.use_templates and tuple(extensions) == ("acemq",) and only_our_settings:
             template = self.template("extension_template", "CREATE EXTENSION acemq")
-            with self.copying(template, name):
-                self._set_for_database(name, settings)
+            self.copy_template(template, name, script=self._settings_script(name, settings))
         else:
             self.sql(f'CREATE DATABASE "{name}" TEMPLATE template0')
-            self._set_for_database(name, settings)
+            if settings:
+                self.sql(self._settings_script(name, settings))
             for extension in extensions:
                 self.sql(f"CREATE EXTENSION {extension}", dbname=name)
         database = Database(self, name)
@@ -329,10 +329,10 @@ class Cluster:
         finally:
             database.drop()
 
-    def _set_for_database(self, name, settings):
-        if settings:
-            self.sql("".join(f'ALTER DATABASE "{name}" SET {setting} = %s;' for setting in settings),
-                     [str(value) for value in settings.values()])
+    @staticmethod
+    def _settings_script(name, settings):
+        return "".join(f'ALTER DATABASE "{name}" SET {setting} = {_literal(str(value))};'
+                       for setting, value in settings.items())
 
     def template(self, name, script, owner="postgres"):
         """The name of a template database in which the owner has run the script.  The first call makes it.
@@ -349,23 +349,19 @@ class Cluster:
                 self.sql(script, dbname=name, user=owner)
             # Only the catalogs: a vacuum would change the plans for acemq's own tables.
             self.sql(f"VACUUM (FREEZE, ANALYZE) {_FILLED_CATALOGS}", dbname=name)
+            # The vacuum has deleted the file that caches the catalogs.  A session writes it, or each copy would.
+            self.connect(name).close()
             self.sql(f"ALTER DATABASE {name} ALLOW_CONNECTIONS false")
             self._templates.add(name)
         return name
 
-    @contextlib.contextmanager
-    def copying(self, template, name, owner="postgres"):
-        """Copy a template() of acemq.  No worker starts in the copy before the block ends."""
-        with contextlib.closing(self.connect()) as session:
-            # A template gets no worker, so the copy is one while it has the identity of the original.
-            fetch(session, f'CREATE DATABASE "{name}" TEMPLATE {template} OWNER {owner}'
-                           " STRATEGY file_copy IS_TEMPLATE true")
-            try:
-                self.sql("UPDATE acemq.identity SET database = d.oid FROM pg_database d WHERE datname = %s",
-                         (name,), name)
-                yield
-            finally:
-                fetch(session, f'ALTER DATABASE "{name}" IS_TEMPLATE false')
+    def copy_template(self, template, name, owner="postgres", script=""):
+        """Copy a template() of acemq, and run the script in the copy before a worker starts there."""
+        # A template gets no worker, so the copy is one while it has the identity of the original.
+        self.sql(f'CREATE DATABASE "{name}" TEMPLATE {template} OWNER {owner} STRATEGY file_copy IS_TEMPLATE true')
+        self.sql(f"""UPDATE acemq.identity SET database = d.oid FROM pg_database d WHERE datname = current_database();
+                     {script};
+                     ALTER DATABASE "{name}" IS_TEMPLATE false""", dbname=name)
 
     @contextlib.contextmanager
     def encoded_database(self, name, encoding):
@@ -483,10 +479,15 @@ class Database:
     def drop(self):
         self.close()
         self.cluster.ensure_running()
-        for (gid,) in self.cluster.sql("SELECT gid FROM pg_prepared_xacts WHERE database = %s", (self.name,)):
-            self.cluster.sql("ROLLBACK PREPARED %s", (gid,), dbname=self.name)
-        self.cluster.note_installs(self.name)
-        self.cluster.sql(f'DROP DATABASE IF EXISTS "{self.name}" WITH (FORCE)')
+        with contextlib.closing(self.cluster.connect()) as session:
+            for (gid,) in fetch(session, "SELECT gid FROM pg_prepared_xacts WHERE database = %s", (self.name,)):
+                self.cluster.sql("ROLLBACK PREPARED %s", (gid,), dbname=self.name)
+            self.cluster.note_installs(self.name)
+            fetch(session, f'DROP DATABASE IF EXISTS "{self.name}" WITH (FORCE)')
+
+
+def _literal(text):
+    return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'"
 
 
 def fetch(connection, query, params=None):

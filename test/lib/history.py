@@ -1,10 +1,12 @@
 """The earlier releases: their versions, and their source and scripts from the project's git history."""
 
+import fcntl
 import functools
 import hashlib
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 
 import pytest
@@ -56,19 +58,30 @@ def previous_in_gate(releases):
     return [pytest.param(release, marks=[] if release == PREVIOUS else pytest.mark.long_only) for release in releases]
 
 
+def oldest_and_previous(releases):
+    """Like previous_in_gate(), but the release check takes only a sample of the releases between these two."""
+    between = [pytest.param(release, marks=[pytest.mark.long_only, pytest.mark.sampled]) for release in releases[1:-1]]
+    return [*previous_in_gate(releases[:1]), *between, *previous_in_gate(releases[1:][-1:])]
+
+
 def checksums():
     """Those of the scripts that the releases shipped, by name."""
     lines = (TOP / "test/release/released.sha256").read_text().splitlines()
     return {name: checksum for checksum, name in map(str.split, lines)}
 
 
-@functools.cache
 def _rebuild(release, target, name):
-    tree = source_of(release, ":!test", ":!docs", ":!*.c", ":!*.h")
-    subprocess.run(["make", "-s", "-C", tree, target], check=True)
-    checksum = hashlib.sha256((tree / target).read_bytes()).hexdigest()
-    assert checksum == checksums()[name], f"{name}, rebuilt from the history, is not the script that was released"
-    return tree / target
+    """All releases together take many seconds, so the workers of a run share the result."""
+    kept = pathlib.Path(processes.run_dir(), name)
+    with open(f"{kept}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not kept.exists():
+            tree = source_of(release, ":!test", ":!docs", ":!*.c", ":!*.h")
+            subprocess.run(["make", "-s", "-C", tree, target], check=True)
+            checksum = hashlib.sha256((tree / target).read_bytes()).hexdigest()
+            assert checksum == checksums()[name], f"{name}, rebuilt from the history, is not the released script"
+            shutil.copy(tree / target, kept)
+    return kept
 
 
 def extension_script(release):

@@ -82,8 +82,8 @@ def plain_database(cluster, name, install=True, kind=PlainDatabase):
     database = kind(cluster, name)
     try:
         if install and cluster.use_templates:
-            with cluster.copying(cluster.template("plain_template", _install_script(), OWNER), name, OWNER):
-                cluster.sql("UPDATE acemq.settings SET origin = DEFAULT, lock_seed = DEFAULT", dbname=name)
+            cluster.copy_template(cluster.template("plain_template", _install_script(), OWNER), name, OWNER,
+                                  "UPDATE acemq.settings SET origin = DEFAULT, lock_seed = DEFAULT")
         else:
             cluster.sql(f"CREATE DATABASE {name} OWNER {OWNER}")
             if install:

@@ -12,6 +12,7 @@ import contextlib
 import itertools
 import os
 import secrets
+import shutil
 import signal
 import socket
 import subprocess
@@ -28,6 +29,10 @@ from checks import await_until
 
 _SCRIPTS = os.environ.get("ACEMQ_RABBITMQ_SBIN", "/usr/lib/rabbitmq/bin")
 _USER = "acemq"
+# A node loads a thousand modules, and searches a hundred directories for each.  This puts the fullest ones first.
+_SHORT_SEARCHES = """-eval 'code:add_pathsa([Directory ++ "/ebin" ||
+    Name <- [xmerl, inets, ssl, mnesia, ra, rabbit_common, rabbit],
+    Directory <- [code:lib_dir(Name)], is_list(Directory)])'""".replace("\n", "")
 
 # headers: exact values; kinds: their AMQP kind letters; at: time.monotonic() when it came.
 # wall_time: time.time() when it came, to compare with due times, which follow steps of that clock.
@@ -36,10 +41,14 @@ Message = collections.namedtuple(
 
 
 class Broker:
-    """One node; use it as a context manager, or call create() and destroy()."""
+    """One node; use it as a context manager, or call create() and destroy().
 
-    def __init__(self, config=None, plugins=(), scripts=_SCRIPTS):
+    With one_core it needs about a fifth less CPU time, because its threads do not wake each other.
+    """
+
+    def __init__(self, config=None, plugins=(), scripts=_SCRIPTS, one_core=False):
         self.scripts = scripts
+        self.one_core = one_core
         self.user = processes.server_user("rabbitmq")
         self.directory = processes.new_dir("rabbit", self.user, 0o750)
         self.log = os.path.join(self.directory, "out")
@@ -64,6 +73,7 @@ class Broker:
 
     def __exit__(self, *_):
         self.destroy()
+        shutil.rmtree(self.data, ignore_errors=True)
 
     def create(self):
         """First start, with other ports if somebody took ours."""
@@ -125,8 +135,10 @@ class Broker:
         if self.epmd is None or self.epmd.poll() is not None:
             self.epmd = processes.spawn(["epmd", "-port", str(self.epmd_port), "-address", "127.0.0.1"], self.user,
                                         self.directory, self.log, self._environment())
+        environment = self._environment()
+        environment["ERL_AFLAGS"] += f" {_SHORT_SEARCHES}" + (" +S 1" if self.one_core else "")
         self.process = processes.spawn([f"{self.scripts}/rabbitmq-server"], self.user, self.directory, self.log,
-                                       self._environment())
+                                       environment)
         deadline = time.monotonic() + timeout
         while not self._answers():
             if self.process.poll() is not None or time.monotonic() > deadline:

@@ -2,6 +2,7 @@
 
 import ast
 import collections
+import functools
 import pathlib
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
@@ -14,12 +15,15 @@ def test_module_names_are_unique():
     assert [name for name, count in names.items() if count > 1] == ["conftest.py"]
 
 
+@functools.cache
 def imported_modules(path):
+    found = []
     for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
         if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
+            found += [alias.name for alias in node.names]
         elif isinstance(node, ast.ImportFrom):
-            yield node.module or ""
+            found.append(node.module or "")
+    return found
 
 
 def test_no_module_imports_a_test_module():

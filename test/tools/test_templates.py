@@ -23,7 +23,7 @@ def contents(db):
 
 @pytest.mark.both_installs
 def test_a_copy_has_the_rows_of_a_fresh_install(cluster, monkeypatch, install):
-    """If an install stores another fact about its database, Cluster.copying() and its callers must set it too."""
+    """If an install stores another fact about its database, copy_template() or its callers must set it too."""
     cluster.ensure_running()
     found = []
     for use_templates in (True, False):
