@@ -8,7 +8,7 @@
 lib/sizes.py selects the tests of a run, and lib/install_rule.py runs each on both installs.
 
 A test that needs servers with other settings makes its own with the context
-managers Cluster(...) and Broker(...).
+managers Cluster(...) and Broker(...), and requests the fixture `install`.
 """
 
 import gc
@@ -26,7 +26,7 @@ import processes  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from rabbit import Broker  # noqa: E402
 
-pytest_plugins = ["progress", "repeats", "sizes", "install_rule", "installs", "either_relay"]
+pytest_plugins = ["progress", "repeats", "sizes", "hangs", "install_rule", "installs", "either_relay"]
 
 _numbers = itertools.count(1)
 _sessions_servers = []
@@ -61,8 +61,8 @@ def cluster(long_run):
 
 
 @pytest.fixture(scope="session")
-def broker():
-    with Broker() as server:
+def broker(long_run):
+    with Broker(one_core=not long_run) as server:
         _sessions_servers.append(server)
         yield server
 

@@ -106,7 +106,7 @@ trap 'exit 143' TERM
 trap 'exit 129' HUP
 
 remove_run_dir() {
-	rm -rf --one-file-system "$run_dir"
+	rm -rf --one-file-system "$run_dir" "/dev/shm/${run_dir##*/}" # test/lib/processes.py keeps data there
 }
 
 make_run_dir() {

@@ -47,14 +47,10 @@ def run_dir():
     if given:
         return given
     # Not $TMPDIR: the servers' users must be able to reach it, which a per-user one refuses.
-    made = os.environ["ACEMQ_RUN_DIR"] = _temporary_dir("/tmp")
-    return made
-
-
-def _temporary_dir(parent):
-    made = tempfile.mkdtemp(prefix="acemq.", dir=parent)
+    made = os.environ["ACEMQ_RUN_DIR"] = tempfile.mkdtemp(prefix="acemq.", dir="/tmp")
     os.chmod(made, 0o755)
-    atexit.register(shutil.rmtree, made, ignore_errors=True)
+    for directory in (made, os.path.join(_MEMORY, os.path.basename(made))):
+        atexit.register(shutil.rmtree, directory, ignore_errors=True)
     return made
 
 
@@ -71,7 +67,10 @@ def keep_data_in_memory():
     """
     global _memory_dir
     if os.access(_MEMORY, os.W_OK) and shutil.disk_usage(_MEMORY).free >= _MEMORY_NEEDED:
-        _memory_dir = _temporary_dir(_MEMORY)
+        # It has the run directory's name, so that whoever made that can remove both, also after this process was killed.
+        _memory_dir = os.path.join(_MEMORY, os.path.basename(run_dir()))
+        os.makedirs(_memory_dir, exist_ok=True)
+        os.chmod(_memory_dir, 0o755)
 
 
 def data_dir(directory):

@@ -21,7 +21,7 @@ def run_pytest(folder, files, *options):
     plugins = ["-p", "sizes", "-p", "install_rule", "-p", "installs"]
     return subprocess.run([sys.executable, "-B", "-m", "pytest", "-q", *plugins, *options], cwd=folder, text=True,
                           env={**os.environ, "PYTHONPATH": str(LIB), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
-                          capture_output=True, check=False)
+                          capture_output=True, check=False, timeout=120)
 
 
 def collected(folder, files, *options):
