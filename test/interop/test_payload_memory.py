@@ -13,7 +13,7 @@ MB = 1024 * 1024
 
 
 @pytest.fixture
-def capped(broker):
+def capped(install, broker):
     """A database whose new processes have 250 MB more address space than the postmaster."""
     with own_server(broker) as db:
         if db.cluster.sanitized:

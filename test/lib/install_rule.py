@@ -5,10 +5,7 @@ test/README.md explains the markers, and installs.py has the fixtures that follo
 
 import collections
 import functools
-import inspect
-import pathlib
 import re
-import types
 
 import pytest
 
@@ -24,7 +21,8 @@ MARKERS = {
     "compares_installs": ": one case that uses both installs",
     "both_installs": "(long=False): the plain case runs in the gate too",
 }
-TESTS = pathlib.Path(__file__).resolve().parents[1]
+# A test uses a database if it requests one of these, itself or through another fixture.
+DATABASE_FIXTURES = {"cluster", "bare_cluster", "install"}
 
 
 def pytest_addoption(parser):
@@ -37,44 +35,15 @@ def pytest_configure(config):
         config.addinivalue_line("markers", name + text)
 
 
-def names_in(code):
-    return set(code.co_names).union(*(names_in(inner) for inner in code.co_consts if inspect.iscode(inner)))
-
-
 @functools.cache
-def named_by(helper):
-    """The functions and classes that a function or class of the tests refers to."""
-    if inspect.isclass(helper):
-        found = [*helper.__bases__, *vars(helper).values()]
-    else:
-        names = names_in(helper.__code__)
-        found = [helper.__globals__.get(name) for name in names]
-        found += [vars(module).get(name) for module in found if inspect.ismodule(module) for name in names]
-    found = [inspect.unwrap(value) for value in found if callable(value)]
-    return [value for value in found if isinstance(value, (type, types.FunctionType))
-            and (value.__module__ == helper.__module__
-                 or getattr(inspect.getmodule(value), "__file__", "").startswith(str(TESTS)))]
-
-
-def uses_database(test):
-    """Whether the test or one of its fixtures refers to Cluster, itself or through helpers."""
-    fixtures = [fixture.func for versions in test._fixtureinfo.name2fixturedefs.values() for fixture in versions]
-    seen, new = set(), {function for function in [test.function, *fixtures] if function.__module__ != __name__}
-    while new and Cluster not in new:
-        seen |= new
-        new = {named for helper in new for named in named_by(helper)} - seen
-    return bool(new)
-
-
-@functools.cache
-def folder_markers(config, folder):
-    marks = getattr(config.pluginmanager.get_plugin(str(folder / "conftest.py")), "pytestmark", None)
+def folder_markers(config, file):
+    marks = getattr(config.pluginmanager.get_plugin(str(file.with_name("conftest.py"))), "pytestmark", None)
     return [marks.mark] if marks else []
 
 
 def markers(test):
     """The test's markers about installs: first the function's, then the file's, then the folder's."""
-    found = [*test.iter_markers(), *folder_markers(test.config, test.path.parent)]
+    found = [*test.iter_markers(), *folder_markers(test.config, test.path)]
     return [marker for marker in found if marker.name in MARKERS]
 
 
@@ -101,10 +70,12 @@ def pytest_generate_tests(metafunc):
     both = test.get_closest_marker("both_installs")
     if both or "both_installs" in metafunc.fixturenames:
         marks = [pytest.mark.long_only] if both and both.kwargs.get("long") else []
-    elif uses_database(test):
+    elif DATABASE_FIXTURES.intersection(metafunc.fixturenames):
         marks = [SECOND_INSTALL]
     else:
         return
+    if "install" not in metafunc.fixturenames:
+        metafunc.fixturenames.append("install")
     metafunc.parametrize("install", ["extension", pytest.param("plain", marks=marks)], indirect=True)
 
 
@@ -154,16 +125,15 @@ def pytest_collection_modifyitems(config, items):
     items[:] = kept
 
 
-@pytest.fixture(autouse=True)
+@pytest.fixture
 def install(request):
-    """Either "extension" or "plain"."""
+    """Either "extension" or "plain".  A test or fixture that makes its own server requests this, to get both cases."""
     return install_of(request.node) or "extension"
 
 
 @pytest.fixture(autouse=True)
-def follow_install(install, monkeypatch):
-    """This is apart from `install`, which a table of cases may replace."""
-    monkeypatch.setattr(managed, "install", install)
+def follow_install(request, monkeypatch):
+    monkeypatch.setattr(managed, "install", install_of(request.node) or "extension")
     monkeypatch.setattr(Cluster, "used", set())
     monkeypatch.setattr(Cluster, "installs_used", set())
 
@@ -176,6 +146,8 @@ def pytest_runtest_call(item):
     for cluster in {cluster for cluster, _ in Cluster.used}:
         cluster.note_installs()
     expected, used = install_of(item), Cluster.installs_used
+    if used and expected is None:
+        pytest.fail("this test uses a database, so it must request the fixture `install`", pytrace=False)
     if (used and expected not in used) or (expected == "plain" and "extension" in used):
         pytest.fail(f"this case is for the install {expected}, but used {sorted(used)}: see test/README.md",
                     pytrace=False)

@@ -22,7 +22,7 @@ def clock():
 
 
 @pytest.fixture
-def shifted(clock):
+def shifted(install, clock):
     """Only the server has this clock.  acemq-relay keeps the real one, as on another machine."""
     cluster = new_cluster()
     cluster.server_environment = {"LD_PRELOAD": clock.library, "ACEMQ_TEST_CLOCK": clock.path}

@@ -11,7 +11,7 @@ from producers import add_and_cancel_the_wait
 pytestmark = pytest.mark.quick
 
 
-def test_held_for_a_missing_standby(broker):
+def test_held_for_a_missing_standby(install, broker):
     """What is visible here and not on the synchronous standby stays, until the standby has it or none is asked for."""
     vhost = broker.vhost()
     with new_cluster() as cluster:
@@ -35,7 +35,7 @@ def test_held_for_a_missing_standby(broker):
             assert [message.body for message in vhost.drain(queue, 2)] == [b"2", b"3"]
 
 
-def test_a_claim_is_on_disk_with_what_it_hands_out():
+def test_a_claim_is_on_disk_with_what_it_hands_out(install):
     """Whatever synchronous_commit says; the WAL writer, which would flush later, sleeps."""
     with new_cluster() as cluster:
         cluster.configure(wal_writer_delay="10s")
@@ -52,7 +52,7 @@ def test_a_claim_is_on_disk_with_what_it_hands_out():
             assert cursor.fetchone() == (True,)
 
 
-def test_sent_when_the_standby_has_it(broker):
+def test_sent_when_the_standby_has_it(install, broker):
     """With a synchronous standby that answers, messages flow."""
     vhost = broker.vhost()
     standby = new_cluster()

@@ -19,7 +19,7 @@ COUNTING = ["dead letters", "queue backlog", "unread queues"]
 
 
 @pytest.fixture
-def clocked(broker):
+def clocked(install, broker):
     with clocked_database(broker) as db:
         db.skipped = 0
         db.vhost.declare("wake")

@@ -65,7 +65,7 @@ def test_the_queues_of_256_consumers(db):
 
 
 @pytest.mark.long_only
-def test_the_doctor_reports_a_backlog_that_does_not_shrink(broker):
+def test_the_doctor_reports_a_backlog_that_does_not_shrink(install, broker):
     now = 0
 
     def problem_after(seconds, count):

@@ -341,7 +341,7 @@ def test_a_day_with_a_distant_database(db):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("seed", range(3))
-@pytest.mark.starts_first
-def test_a_whole_day(broker, seed):
+@pytest.mark.timeout(1800)
+def test_a_whole_day(install, broker, seed):
     with clocked_database(broker) as db:
         live_through(db, ALL, seed)

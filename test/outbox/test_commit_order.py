@@ -213,7 +213,7 @@ def test_a_backend_is_held_at_each_step_of_two_phases(two_phase, stage, by_size)
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("event", ["none", "the relay restarts", "the server restarts"])
-def test_transactions_that_stay_prepared(broker, library, event):
+def test_transactions_that_stay_prepared(install, broker, library, event):
     """Each is committed in turn by another session, and followed at once.  The places for them are all used, twice."""
     with managed.new_cluster({"max_prepared_transactions": 10}) as cluster, stage_on(cluster, broker, library) as stage:
         db = stage.db
@@ -246,7 +246,7 @@ def test_a_prepared_transaction_takes_the_place_of_one_that_the_relay_has_not_se
 
 
 @pytest.mark.long_only
-def test_a_commit_waits_for_a_standby(broker, library):
+def test_a_commit_waits_for_a_standby(install, broker, library):
     """It becomes visible when the wait ends, and the next transaction follows at once."""
     with managed.new_cluster() as cluster, stage_on(cluster, broker, library) as stage:
         db = stage.db

@@ -128,7 +128,7 @@ def test_asynchronous_commits(db, queue):
     assert len(db.vhost.drain(queue, 50)) == 50
 
 
-def test_prepared_transactions(broker):
+def test_prepared_transactions(install, broker):
     """Prepared, the server restarted, committed by another session: sent once.  Rolled back: never."""
     vhost = broker.vhost()
     with new_cluster({"max_prepared_transactions": 5}) as cluster:

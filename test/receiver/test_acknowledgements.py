@@ -38,7 +38,7 @@ def test_an_immediate_stop_loses_nothing(broker, batch_size):
 
 
 @pytest.mark.long_only
-def test_a_clean_stop_acknowledges_what_has_taken_effect(broker):
+def test_a_clean_stop_acknowledges_what_has_taken_effect(install, broker):
     """The keys may expire while the server is off, so this consumer has none.  acemq-relay is stopped first."""
     with own_server(broker) as db:
         consume(db, "PERFORM pg_sleep(0.0005) WHERE m.id LIKE '%0';", idempotency_key="none", concurrency=2, log=True)

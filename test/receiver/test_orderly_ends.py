@@ -70,7 +70,7 @@ def test_a_slow_queue_gets_every_acknowledgement(db, broker, end):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("end, ms", [(redefine, 5), (pause, 20), (pause_database, 100)])
-def test_a_preempted_consumer_still_waits_for_a_slow_queue(broker, end, ms):
+def test_a_preempted_consumer_still_waits_for_a_slow_queue(install, broker, end, ms):
     """After 250 ms the broker answers in place of the queue, and only that delay tells the two apart."""
     with preempted_database(broker, ms) as db:
         test_a_slow_queue_gets_every_acknowledgement(db, broker, end)

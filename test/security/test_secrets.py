@@ -13,7 +13,7 @@ from managed import new_cluster, relaying_database
 
 
 @pytest.fixture
-def server(once_per_install, broker):
+def server(install, once_per_install, broker):
     broker.ensure_running()
     return once_per_install(verbose_server)
 

@@ -7,17 +7,16 @@ import pytest
 from samples import collected, run_pytest
 
 
-def test_every_way_to_a_database_gets_both_cases(tmp_path):
+def test_the_fixtures_say_whether_a_test_uses_a_database(tmp_path):
     sample = """
-class Server(Cluster): pass
-def helper(): return [Server() for _ in "a"]
+@pytest.fixture
+def server(install): return managed.new_cluster()
 def test_fixture(bare_cluster): pass
-def test_own(): Cluster()
-def test_helper(): helper()
-def test_module(): managed.new_cluster()
+def test_own(install): Cluster()
+def test_helper(server): pass
 def test_none(tmp_path): pass
 """
-    both = [f"{way}[{install}]" for way in ("fixture", "own", "helper", "module") for install in ("extension", "plain")]
+    both = [f"{way}[{install}]" for way in ("fixture", "own", "helper") for install in ("extension", "plain")]
     assert collected(tmp_path, {"test_a.py": sample}, "--long") == sorted([*both, "none"])
 
 
@@ -66,7 +65,7 @@ def shared(bare_cluster):
         db.sql("SELECT")
         yield db
 def test_shared(shared): shared.sql("SELECT")
-def test_own():
+def test_own(install):
     with Cluster() as server: server.sql("CREATE EXTENSION acemq")
 def test_always_plain(bare_cluster):
     with managed.plain_database(bare_cluster, "a"): pass
@@ -77,4 +76,5 @@ def test_right(bare_cluster, install):
     said = run_pytest(tmp_path, {"test_a.py": sample}, "--long").stdout
     assert re.findall(r"^FAILED \S+::test_(\S+)", said, re.M) == [
         "shared[plain]", "own[plain]", "always_plain[extension]", "hidden"], said
-    assert len(re.findall("^this case is for the install", said, re.M)) == 4 and "5 passed" in said
+    assert len(re.findall("^this case is for the install", said, re.M)) == 3 and "5 passed" in said
+    assert "must request the fixture `install`" in said
