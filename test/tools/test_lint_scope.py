@@ -6,10 +6,11 @@ import subprocess
 
 import pytest
 
-from history import TOP
+from history import COMMITS, PREVIOUS, TOP
 from samples import commit, git, write
 
-C = {"core/a.c", "src/b.c", "test/unit/c.c"}
+HISTORY = "test/lib/history.py"
+C = {"core/a.c", "core/old.c", "src/b.c", "test/unit/c.c"}
 ALWAYS = {"dev/typed.py", ".ci/run"}
 EVERYTHING = C | ALWAYS | {"core/a.h", "test/test_a.py", "test/test_b.py"}
 
@@ -24,7 +25,8 @@ def clone(tmp_path):
     for linter in linters:
         (tmp_path / linter).chmod(0o755)
     shutil.copy(TOP / "dev/lint", tmp_path / "dev")
-    commit(tmp_path, dict.fromkeys([*EVERYTHING, "dev/lint-exempt.txt"], "#!/bin/sh\n"))
+    release = commit(tmp_path, {**dict.fromkeys(EVERYTHING, "#!/bin/sh\n"), "dev/lint-exempt.txt": "core/old.c\n"})
+    commit(tmp_path, {HISTORY: f'COMMITS = {{"1.0.0": "0000000",\n "2.0.0": "{release}"}}\n'})
     git(tmp_path, "update-ref", "refs/remotes/origin/main", "HEAD")
     return tmp_path
 
@@ -35,18 +37,30 @@ def linted(clone):
     return {line for line in said.splitlines() if (clone / line).is_file()} - {"dev/lint", "dev/format"}
 
 
-def test_a_clean_clone_lints_everything(clone):
-    assert linted(clone) == EVERYTHING
+@pytest.mark.parametrize("has_origin", [True, False])
+def test_a_clean_clone_lints_all_that_is_new_since_the_last_release(clone, has_origin):
+    commit(clone, {"src/b.c": ""})
+    commit(clone, {"test/test_a.py": ""})
+    git(clone, "update-ref", "refs/remotes/origin/main", "HEAD")
+    if not has_origin:
+        git(clone, "update-ref", "-d", "refs/remotes/origin/main")
     write(clone, {"left-by-ci.log": ""})
-    assert linted(clone) == EVERYTHING
+    assert linted(clone) == ALWAYS | {HISTORY, "src/b.c", "test/test_a.py"}
 
 
 def test_a_tree_without_a_base_lints_everything(clone):
-    commit(clone, {"src/b.c": ""})
+    commit(clone, {HISTORY: 'COMMITS = {"2.0.0": "0000000"}'})
     git(clone, "update-ref", "-d", "refs/remotes/origin/main")
-    assert linted(clone) == EVERYTHING
+    assert linted(clone) == EVERYTHING | {HISTORY}
     shutil.rmtree(clone / ".git")
-    assert linted(clone) == EVERYTHING
+    assert linted(clone) == EVERYTHING | {HISTORY}
+
+
+def test_the_last_release_is_read_as_the_tests_read_it(clone):
+    text = (TOP / HISTORY).read_text().replace(COMMITS[PREVIOUS], git(clone, "rev-parse", "--short", "HEAD"))
+    commit(clone, {HISTORY: text})
+    git(clone, "update-ref", "-d", "refs/remotes/origin/main")
+    assert linted(clone) == ALWAYS | {HISTORY}
 
 
 def test_committed_edited_and_new_files(clone):
@@ -56,18 +70,20 @@ def test_committed_edited_and_new_files(clone):
     assert linted(clone) == ALWAYS | {"src/b.c", "test/test_a.py", "test/new é.py"}
 
 
-def test_a_header_concerns_all_c(clone):
+def test_a_header_concerns_its_c_file(clone):
     commit(clone, {"core/a.h": ""})
-    assert linted(clone) == ALWAYS | C | {"core/a.h"}
-    git(clone, "rm", "core/a.h")
-    assert linted(clone) == ALWAYS | C
+    assert linted(clone) == ALWAYS | {"core/a.c", "core/a.h"}
+
+
+def test_a_file_that_is_no_longer_exempt(clone):
+    commit(clone, {"dev/lint-exempt.txt": ""})
+    assert linted(clone) == ALWAYS | {"core/old.c"}
 
 
 @pytest.mark.long_only(except_every=3)
-@pytest.mark.parametrize("name", [".clang-format", ".clang-tidy", "core/.clang-tidy", "setup.cfg", "dev/lint",
-                                  "dev/format", "dev/lint-exempt.txt"])
+@pytest.mark.parametrize("name", [".clang-format", ".clang-tidy", "core/.clang-tidy", "setup.cfg"])
 def test_the_configuration_concerns_everything(clone, name):
     with open(clone / name, "a") as file:
         file.write("\n")
     commit(clone, {})
-    assert linted(clone) == EVERYTHING
+    assert linted(clone) == EVERYTHING | {HISTORY}
