@@ -14,7 +14,7 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04]
-        # `here` is the container's own PostgreSQL 15, and includes the linters, sanitizers and fuzzers.
+        # `here` is the container's own PostgreSQL 15, and includes the linters and sanitizers.
         postgres: [here, "16", "17", "18", "19"]
         include:
           - {runner: ubuntu-24.04-arm, postgres: here}

@@ -1,6 +1,6 @@
 # dev/test --on: the tiers once per PostgreSQL version, each run by a dev/test of its own.
 #
-# Needs common.sh, packages.sh, python.sh, build.sh, chroot.sh, results.sh, tiers.sh.
+# Needs common.sh, packages.sh, python.sh, postgres.sh, build.sh, chroot.sh, results.sh, tiers.sh.
 # shellcheck shell=bash
 
 # Where each version comes from: a release of Debian, or conda-forge for one that no release has.
@@ -21,7 +21,7 @@ prepare_chroot() {
 	[ ! -d "$top/.git" ] || cp -a "$top/.git" "$chroot_dir/root/acemq"
 	run_child in_chroot "$chroot_dir" /root/acemq/dev/lib/install-packages "postgresql-$1"
 	# Debian has TimescaleDB for this version only.
-	if [ "$1" = 18 ] && beyond_gate; then
+	if [ "$1" = 18 ] && beyond_gate && [ "$part" != versions ]; then
 		run_child in_chroot "$chroot_dir" /root/acemq/dev/lib/install-packages postgresql-18-timescaledb
 	fi
 }
@@ -80,10 +80,27 @@ run_on() {
 	fi
 }
 
+# The part "versions": the gate on the newest version, and the quick tests on the others.
+# This machine's own version has the gate and all other parts.
+run_other_versions() {
+	local version versions=("${!source_of[@]}")
+	choose_postgres
+	for version in "${versions[@]}"; do
+		if [ "$version" = "$pg_version" ]; then
+			continue
+		elif [ "$version" = "${versions[-1]}" ]; then
+			run_on "$version" --full "${platform_tiers[@]}"
+		else
+			run_on "$version"
+		fi
+	done
+}
+
 # Sets the exit code, as for one platform.
 run_platforms() {
 	local platform options=()
 	[ "$size" = quick ] || options+=("--$size")
+	[ "$part" != versions ] || run_other_versions
 	for platform in "${platforms[@]}"; do
 		if [ -n "$part" ]; then
 			run_on "$platform" "${options[@]}" --part "$part"

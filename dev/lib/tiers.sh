@@ -9,8 +9,8 @@ mapfile -t pytest_tiers < <(find "$top/test" -mindepth 2 -maxdepth 2 -name 'test
 quick_tiers=(gcc unit regress pgtap)
 # What another release of Debian may change.
 platform_tiers=(gcc clang unit regress pgtap "${pytest_tiers[@]}")
-gate_tiers=(lint layers fuzz sanitize "${platform_tiers[@]}")
-all_tiers=("${gate_tiers[@]}" cassert audited)
+gate_tiers=(lint layers sanitize "${quick_tiers[@]}" "${pytest_tiers[@]}")
+all_tiers=("${gate_tiers[@]}" clang fuzz cassert)
 # The folders of test/ that run on the server with assertions.
 cassert_folders=(avro consumer receiver request sagas streams testing)
 
@@ -26,7 +26,7 @@ beyond_gate() {
 
 choose_tiers_by_size() {
 	if [ -n "$part" ]; then
-		mapfile -t tiers < <(part_items | cut -d/ -f1)
+		mapfile -t tiers < <(part_tiers)
 		return
 	fi
 	case $size in
@@ -34,7 +34,6 @@ choose_tiers_by_size() {
 			mapfile -t tiers < <(quick_files | cut -d/ -f1)
 			tiers+=("${quick_tiers[@]}")
 			;;
-		rest) mapfile -t tiers < <(printf '%s\n' "${gate_tiers[@]}" | grep -vx "${quick_tiers[@]/#/-e}") ;;
 		full) tiers=("${gate_tiers[@]}") ;;
 		long) tiers=("${all_tiers[@]}") ;;
 	esac
@@ -45,6 +44,14 @@ chosen() {
 	local tier
 	for tier in "$@"; do
 		[[ " ${tiers[*]} " != *" $tier "* ]] || say "$tier"
+	done
+}
+
+# Prints the chosen folders of Python tests, but for bad_bytes if the tier sanitize runs it.
+folders_for_pytest() {
+	local folder
+	for folder in $(chosen "${pytest_tiers[@]}"); do
+		[[ $folder = bad_bytes && -n $(chosen sanitize) ]] || say "$folder"
 	done
 }
 
@@ -59,7 +66,7 @@ packages_of_tiers() {
 	[ -z "$(chosen cassert)" ] || folders+=("${cassert_folders[@]}")
 	for tier in "${folders[@]}"; do
 		lists=("$top/test/$tier/packages.txt")
-		[[ $tier != audited && $tier-$size != sanitize-release ]] || lists=("$top"/test/*/packages.txt)
+		[[ $tier-$size != sanitize-@(release|long) ]] || lists=("$top"/test/*/packages.txt)
 		! beyond_gate || lists+=("$top/test/$tier/packages-long.txt")
 		grep -hso '^[^# ]\+' "${lists[@]}" || :
 	done
@@ -94,6 +101,9 @@ close_checks() {
 	say "$checks_passed passed, $checks_failed failed"
 	[ "$checks_failed" = 0 ]
 }
+
+# For the runners that have no timeout of their own.  The end of the tier's output shows where one hung.
+limited=(timeout --foreground --verbose --kill-after=30s 15m)
 
 tier_lint() {
 	if beyond_gate; then
@@ -143,7 +153,7 @@ tier_clang() {
 }
 
 tier_unit() {
-	"$tree/test/unit/run"
+	"${limited[@]}" "$tree/test/unit/run"
 }
 
 # A second a target, ten with --release, and two minutes with --long.
@@ -156,49 +166,50 @@ tier_fuzz() {
 
 # regress_on PG_CONFIG BUILD-DIRECTORY
 regress_on() {
-	PG_CONFIG=$1 "$python" "$tree/test/lib/serve.py" make -C "$2" installcheck PG_CONFIG="$1" TEMP_INSTANCE=no
+	PG_CONFIG=$1 "${limited[@]}" "$python" "$tree/test/lib/serve.py" \
+		make -C "$2" installcheck PG_CONFIG="$1" TEMP_INSTANCE=no
 }
 
 # pgtap_on PG_CONFIG
 pgtap_on() {
-	PG_CONFIG=$1 "$python" "$tree/test/lib/serve.py" --database pgtap --extension pgtap \
+	PG_CONFIG=$1 "${limited[@]}" "$python" "$tree/test/lib/serve.py" --database pgtap --extension pgtap \
 		pg_prove "$tree"/test/pgtap/*.sql
 }
 
-# No C of ours reads an argument in the plain install.
-without_plain_arguments=(-k 'not (plain and test_bad_arguments)')
-
-# What the worker does: messages out, bad ones among good ones, back from the ladder, garbage on it, messages in.
-# --release runs the quick tests instead, and --long seven whole folders.  Both add all cases of bad bytes.
-sanitized_broker() {
-	local tests=(outbox/test_smoke.py
-		outbox/test_failed_records.py::test_{bad_among_good,retire_release_discard,properties_that_close_the_channel}
-		outbox/test_scheduler.py::test_{what_arrives,malformed_messages}
-		bad_bytes)
-	local options=("${without_plain_arguments[@]}")
-	if [ "$size" = release ]; then
-		mapfile -t tests < <(quick_files)
-		options=(-n 2 --dist loadfile -m quick)
-	elif [ "$size" = long ]; then
-		tests=(outbox consumer request sagas streams testing topology)
-		options=(-n 2 --dist loadfile)
-	fi
-	PG_CONFIG=$sanitized_config run_pytest sanitize "${options[@]}" "${tests[@]/#/$tree/test/}"
+sanitized_bad_bytes() {
+	local options=()
+	! beyond_gate || options=(-n 2 "--$size")
+	PG_CONFIG=$sanitized_config run_pytest sanitize-bytes "${options[@]}" "$tree/test/bad_bytes"
 }
 
-sanitized_bad_bytes() {
-	PG_CONFIG=$sanitized_config run_pytest sanitize-bytes -n 2 "--$size" "${without_plain_arguments[@]}" \
-		"$tree/test/bad_bytes"
+# The quick tests, or seven whole folders with --long.  Every server also has pgaudit, pg_stat_statements and
+# auto_explain at work: see test/lib/cluster.py.
+sanitized_and_audited() {
+	local tests=(outbox consumer request sagas streams testing topology) options=()
+	if [ "$size" = release ]; then
+		mapfile -t tests < <(quick_files)
+		options=(-m quick)
+	fi
+	ACEMQ_TEST_AUDITED=1 PG_CONFIG=$sanitized_config run_pytest sanitize -n 2 --dist loadfile "${options[@]}" \
+		"${tests[@]/#/$tree/test/}"
+}
+
+audited_batches() {
+	ACEMQ_TEST_AUDITED=1 PG_CONFIG=$sanitized_config run_pytest sanitize-batches -n 2 --release \
+		"$tree"/test/consumer/test_{consumer_batches,shared_calls}.py
 }
 
 # Times and memory are not what they are without a sanitizer, so only what tests behaviour runs here.
 tier_sanitize() {
 	check "build for the sanitizers" make_sanitized_server
 	if [ "$checks_failed" = 0 ]; then
-		check "regression and isolation tests" regress_on "$sanitized_config" "$run_dir/sanitize-build"
-		check "pgTAP" pgtap_on "$sanitized_config"
-		check "broker" sanitized_broker
-		! beyond_gate || check "bad bytes" sanitized_bad_bytes
+		check "bad bytes" sanitized_bad_bytes
+		if beyond_gate; then
+			check "regression and isolation tests" regress_on "$sanitized_config" "$run_dir/sanitize-build"
+			check "pgTAP" pgtap_on "$sanitized_config"
+			check "sending and consuming, beside pgaudit" sanitized_and_audited
+			check "batches, beside pgaudit" audited_batches
+		fi
 		check "nothing reported" nothing_reported
 	fi
 	close_checks
@@ -220,20 +231,6 @@ tier_cassert() {
 	close_checks
 }
 
-# With pgaudit, pg_stat_statements and auto_explain at work in every server: see test/lib/cluster.py.
-tier_audited() {
-	local files
-	local -x ACEMQ_TEST_AUDITED=1
-	mapfile -t files < <(quick_files)
-	check "pgaudit is installed" has_extension pgaudit
-	if [ "$checks_failed" = 0 ]; then
-		check "quick tests" run_pytest audited-quick -n 2 --dist loadfile -m quick "${files[@]/#/$tree/test/}"
-		check "batches" run_pytest audited-batches -n 2 --release \
-			"$tree"/test/consumer/test_{consumer_batches,shared_calls}.py
-	fi
-	close_checks
-}
-
 # As a packager runs it, on a temporary server.  Root cannot start one.
 tier_regress() {
 	local output=$run_dir/regress as_user=()
@@ -242,13 +239,14 @@ tier_regress() {
 		chown postgres "$output"
 		as_user=(setpriv --reuid=postgres --regid=postgres --init-groups env -u TMPDIR)
 	fi
-	"${as_user[@]}" make -C "$output" -f "$tree/Makefile" installcheck && return
+	"${limited[@]}" "${as_user[@]}" make -C "$output" -f "$tree/Makefile" installcheck && return
 	cat "$output"/{,output_iso/}{regression.diffs,log/postmaster.log} 2>/dev/null
 	return 1
 }
 
 tier_pgtap() {
-	"$python" "$tree/test/lib/serve.py" --database pgtap --extension pgtap pg_prove -v "$tree"/test/pgtap/*.sql
+	"${limited[@]}" "$python" "$tree/test/lib/serve.py" --database pgtap --extension pgtap \
+		pg_prove -v "$tree"/test/pgtap/*.sql
 }
 
 # run_pytest NAME ARGUMENT...
@@ -258,7 +256,6 @@ tier_pgtap() {
 run_pytest() {
 	local log=$run_dir/$1.pytest passed failed passed_first=0 failed_first code=0
 	local pytest=("$python" -m pytest -o "cache_dir=$log.cache" -p no:logging --rootdir="$tree/test" -q -ra --tb=short)
-	beyond_gate || pytest+=(--timeout=300)
 	"${pytest[@]}" --junitxml="$durations/$1.xml" "${@:2}" | tee "$log" || code=$?
 	count_pytest "$log"
 	if [ "$code" = 1 ] && grep -qx 'The failed tests may be repeated.' "$log"; then
@@ -272,34 +269,28 @@ run_pytest() {
 }
 
 # Six files at a time, because a test waits for about half of its time.  Each worker has servers of its own.
-# The slow tests need more of the machine.
 tier_pytest() {
-	local options=(-n 6) paths selection
-	# In reverse, the run ends with folders of short files that keep the cores busy.
-	mapfile -t paths < <(printf '%s\n' "${directories[@]}" | sort -r)
+	local options=(-n 6) paths=("${directories[@]}")
 	case $size in
 		quick)
 			options=(-n 4 -m quick)
 			mapfile -t paths < <(quick_files)
 			;;
-		rest) options+=(-m 'not quick') ;;
-		release | long) options=(-n 4 "--$size") ;;
+		release | long) options+=("--$size") ;;
 	esac
-	if [ -n "$part" ]; then
-		mapfile -t paths < <(part_items | grep -x -e '.*\.py' "${directories[@]/#/-e}")
-		mapfile -t selection < <(part_selection "$tree/test")
-		options+=("${selection[@]}")
-		# On another broker, the gate's cases are no repetition.
-		[[ $size != release || -n ${ACEMQ_RABBITMQ_SBIN:-} ]] || options+=(--without-gate)
-		[[ ${paths[*]} != *.py ]] || options+=(--dist load) # one file would keep one worker busy
-		# Four of its cases on two cores add to their ordered lanes faster than the lanes can be sent.
-		[ "$part" != histories ] || options+=(-n 2)
-	fi
+	case $part in
+		"" | product) ;;
+		# The tests of the other parts compile, install libraries or start several servers.
+		dotnet) options+=(-n 4 --timeout=1800 -m dotnet) ;;
+		*) options+=(-n 4 --timeout=1800 -m 'not dotnet') ;;
+	esac
+	# On another broker, the gate's cases are no repetition.
+	[[ -z $part || $size != release || -n ${ACEMQ_RABBITMQ_SBIN:-} ]] || options+=(--without-gate)
 	paths=("${paths[@]/#/$tree/test/}")
 	# This compiles the files once for all workers, and lists the tests that an ordinary user's run will skip.
 	PYTHONDONTWRITEBYTECODE='' "$python" -m pytest -p no:cacheprovider --rootdir="$tree/test" -qq --collect-only \
 		"${options[@]}" -m needs_root "${paths[@]}" | sed -n 's/^\(.*\.py\): [0-9]*$/\1/p' >"$run_dir/need-root" || :
-	run_pytest pytest --dist loadfile --progress-fd=3 "${options[@]}" "${paths[@]}"
+	run_pytest pytest --dist loadfile --no-loadscope-reorder --progress-fd=3 "${options[@]}" "${paths[@]}"
 }
 
 # Its servers get a run directory of their own, because we could not remove root's files from ours.

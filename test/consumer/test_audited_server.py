@@ -1,4 +1,4 @@
-"""Beside pgaudit, which managed servers often preload.  The tier `audited` runs more tests on such a server."""
+"""Beside pgaudit, which managed servers often preload.  The release check runs more tests on such a server."""
 
 import pathlib
 import re

@@ -193,6 +193,7 @@ def test_one_call_heals_each_copy(new_shop, by_size, seed):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("damage", DAMAGES)
+@pytest.mark.sampled
 def test_the_copies_stay_wrong_without_the_refresh(new_shop, damage):
     shop = new_shop(StateDefine, 1, 20)
     fill_for_damages(shop)

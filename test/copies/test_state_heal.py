@@ -108,6 +108,7 @@ def publish(objects, shown, **options):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("change", CHANGES)
+@pytest.mark.sampled
 def test_a_look_heals_the_copy(shop, change):
     objects, shown, statements = CHANGES[change]
     session = shop.connect(True)

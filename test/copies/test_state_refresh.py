@@ -68,6 +68,7 @@ def published(session):
 
 @pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("change", CHANGES)
+@pytest.mark.sampled
 def test_the_next_definition_heals_the_copy(published, change):
     fetch(published, CHANGES[change] + DRAIN)
     with pytest.raises(AssertionError):

@@ -21,6 +21,7 @@ def send_all(db, source, exchange="x", version=1, queue=None):
 @pytest.mark.long_only
 @pytest.mark.parametrize("queue", [None, "finance"])
 @pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(3, 18))])
+@pytest.mark.sampled
 def test_the_copy_has_the_rows_of_all_tenants(shop, seed, queue):
     """The tenants share an exchange, a version or both.  Rows come, go and move, with and without triggers."""
     draw = random.Random(seed)

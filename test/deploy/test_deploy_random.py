@@ -143,6 +143,7 @@ def second_relay(db, install):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.sampled
 def test_random_files_under_load(db, fresh, second_relay, seed, long_run):
     generator = random.Random(seed)
     first, *later = itertools.islice(files(generator), 31 if long_run else 10)
@@ -198,6 +199,7 @@ def declared_bindings(*databases):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.sampled
 def test_random_histories(db, fresh, relay_settings, seed, long_run):
     with second_database(db, relay_settings) as second:
         history = History(db, second, random.Random(seed))
@@ -218,6 +220,7 @@ def test_random_histories(db, fresh, relay_settings, seed, long_run):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.sampled
 def test_random_leftovers(db, seed, long_run):
     history = Leftovers(db, random.Random(seed))
     for step in history.steps(60 if long_run else 16):

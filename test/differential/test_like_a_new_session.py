@@ -180,6 +180,7 @@ def test_each_migration(host):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.sampled
 def test_generated_migrations(host, seed):
     rng = random.Random(seed)
     plans = [(rng.choices(list(MIGRATIONS), k=rng.choice([1, 2, 2])), rng.choice(["before", "during", "after"]))
@@ -196,6 +197,7 @@ def test_generated_migrations(host, seed):
     (WITH_EXPRESSION[4].format("(SELECT amount FROM item)"), "column type", "before"),
     (WITH_EXPRESSION[2].format("helper(3)"), "result type and back", "after")],
     ids=["row", "populate", "field", "caught", "rolled back"])
+@pytest.mark.sampled
 def test_a_single_use(host, body, migration, moment):
     """No other function names the table."""
     assert_like_a_new_session(host, random.Random(1), [("plpgsql", body)], 4 * [([migration], moment)])

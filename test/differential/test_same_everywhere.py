@@ -196,7 +196,7 @@ def run_events(hosts, rng, set_up, names, batch_size=None):
 
 @long_only
 @pytest.mark.parametrize("seed", range(9))
-@pytest.mark.starts_first
+@pytest.mark.timeout(1800)
 def test_what_happens_meanwhile(hosts, seed):
     """The gate's seed has one event of each kind.  The other seeds together have every event twice."""
     rng = random.Random(seed)

@@ -37,7 +37,6 @@ def listed_as_only_in(install):
                          ids=["short", "long"])
 @pytest.mark.compares_installs
 @pytest.mark.timeout(600)
-@pytest.mark.starts_first
 @pytest.mark.long_only
 def test_the_doctor_is_clean_after_an_idle_spell(broker, options, idle):
     """Both installs at once, so that they share the wait."""

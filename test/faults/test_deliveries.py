@@ -107,6 +107,7 @@ FRAMES = {
 @pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("redelivered", [False, True])
 @pytest.mark.parametrize("what", HEADERS)
+@pytest.mark.sampled
 def test_headers(scheduling, conn, what, redelivered):
     """Settled, or lost with the connection; the second time, if its tag could be read, not handed back again."""
     pid = worker_pid(scheduling)
@@ -120,6 +121,7 @@ def test_headers(scheduling, conn, what, redelivered):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("what", FRAMES)
+@pytest.mark.sampled
 def test_frames(scheduling, conn, what):
     pid, mark = worker_pid(scheduling), scheduling.cluster.log_mark()
     FRAMES[what](conn)

@@ -58,6 +58,7 @@ def stores(install_cluster, install):
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in range(1, 6))])
 @pytest.mark.parametrize("level", [pytest.param(LEVELS[0], marks=pytest.mark.quick), *LEVELS[1:]])
+@pytest.mark.sampled
 def test_the_stores_agree_with_the_model(stores, level, seed):
     model = Model(stores, level, f"{level} {seed}")
     for _ in range(5):

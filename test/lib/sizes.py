@@ -16,14 +16,13 @@ SAMPLES = 3
 def pytest_addoption(parser):
     parser.addoption("--release", action="store_true", help="also the slow tests")
     parser.addoption("--long", action="store_true", help="also the slow tests, with all cases and at full sizes")
-    parser.addoption("--without-gate", action="store_true", help="with --release: only what it adds to the gate")
+    parser.addoption("--without-gate", action="store_true", help="with --release: what the release check runs")
 
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "quick: also in dev/test without --full")
     config.addinivalue_line("markers", "long_only(except_every=None): not in the gate, except for every n-th case")
     config.addinivalue_line("markers", "sampled: --release runs a third of the cases that are long_only")
-    config.addinivalue_line("markers", "starts_first: it waits for minutes, so its file must not come last")
     config.addinivalue_line("markers", "needs_root: needs a mount, a namespace, a chroot or a file of root")
     config.addinivalue_line("markers", "dotnet: needs .NET and NuGet, and runs in the part of that name")
 
@@ -46,11 +45,18 @@ def is_in_sample(item):
     return zlib.crc32(item.name.encode()) % SAMPLES == len(history.COMMITS) % SAMPLES
 
 
+def is_in_release_check(item, slow, is_second):
+    """It samples the plain cases that no test has asked for, and repeats only those cases of the gate that grow."""
+    if is_second or (slow and item.get_closest_marker("sampled")):
+        return is_in_sample(item)
+    return slow or "by_size" in item.fixturenames or "slow_steps" in item.fixturenames
+
+
 def pytest_collection_modifyitems(config, items):
+    # A test with a timeout of its own may wait for minutes, which would leave the cores idle at the end of a run.
+    first = {item.path for item in items if item.get_closest_marker("timeout")}
+    items.sort(key=lambda item: item.path not in first)
     size = size_of(config)
-    if size != "gate":
-        first = {item.path for item in items if item.get_closest_marker("starts_first")}
-        items.sort(key=lambda item: item.path not in first)
     if size == "long":
         return
     cases = collections.Counter()
@@ -61,8 +67,8 @@ def pytest_collection_modifyitems(config, items):
         cases[item.function, is_second] += 1
         if size == "gate":
             runs = not slow and not is_second
-        elif not slow and not is_second and config.getoption("--without-gate"):
-            runs = "by_size" in item.fixturenames or "slow_steps" in item.fixturenames
+        elif config.getoption("--without-gate"):
+            runs = is_in_release_check(item, slow, is_second)
         else:
             runs = not slow or not item.get_closest_marker("sampled") or is_in_sample(item)
         (kept if runs else left_out).append(item)

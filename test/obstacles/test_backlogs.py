@@ -47,6 +47,7 @@ def test_both_installs_send_what_a_held_backlog_hides(site, seed):
 
 
 @pytest.mark.parametrize("seed", seeds({1, 2}))
+@pytest.mark.sampled
 def test_claims_find_what_a_held_backlog_hides(plain, seed):
     check_claims(plain, generate(seed))
 

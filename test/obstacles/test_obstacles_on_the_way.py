@@ -15,6 +15,6 @@ def test_outbox(db, obstacle, long_run):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("obstacle", cases("broker"))
-@pytest.mark.starts_first
+@pytest.mark.timeout(1800)
 def test_broker(db, obstacle, long_run):
     try_obstacle(db, obstacle, long_run)

@@ -134,7 +134,7 @@ def test_a_target_that_does_not_take_it_is_told_of(db, broker, target, reason):
 
 
 @pytest.mark.long_only
-@pytest.mark.starts_first
+@pytest.mark.timeout(1800)
 def test_one_queue_of_two_refuses(db, queue, slow_steps):
     """The one that is well has a copy for each try, and the next try is not in ten seconds but in a minute."""
     db.vhost.declare("full", exchange="orders", binding="#", x_max_length=1, x_overflow="reject-publish")

@@ -129,7 +129,7 @@ def connections_made(cluster, mark):
 
 
 @pytest.mark.long_only
-@pytest.mark.starts_first
+@pytest.mark.timeout(1800)
 def test_a_message_that_ends_the_connection(db, queue, slow_steps):
     """
     The broker answers a malformed direct reply-to address with an internal

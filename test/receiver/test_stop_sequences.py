@@ -143,6 +143,7 @@ class Ledger:
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in range(1, 12))])
+@pytest.mark.sampled
 def test_each_entry_takes_effect_once_and_in_order(db, seed):
     ledger = Ledger(db, seed, stops=5 if seed else 3)
     events = [ledger.deploy, ledger.roll_back, ledger.roll_back, ledger.restart, ledger.pause, ledger.resume_in_vain]

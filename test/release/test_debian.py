@@ -18,6 +18,7 @@ def test_control_is_made_of_its_template():
 
 @pytest.mark.needs_root
 @pytest.mark.long_only
+@pytest.mark.timeout(3600)
 def test_package():
     """A clean bookworm builds it, installs it and passes the tier regress and the demo's round trip with it."""
     directory = processes.new_dir("packages")

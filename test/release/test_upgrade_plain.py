@@ -16,7 +16,7 @@ import pytest
 import managed
 from checks import await_until
 from cluster import Cluster, Database, fetch
-from history import COMMITS, plain_script, previous_in_gate
+from history import COMMITS, oldest_and_previous, plain_script, previous_in_gate
 from make_dump import PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, plain_dump
 from managed import OWNER, Relay, plain_database, script
 from prepared import prepared_database
@@ -121,6 +121,7 @@ def test_rows_views_and_privileges_are_kept(shop, release):
     assert "order.later" in client(shop, "pg_dump", "--username=had_backup", "--exclude-table=public.*")
 
 
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES))
 def test_waiting_messages_are_sent(shop, broker):
     as_role(shop, "had_operator", "SELECT acemq.relay_resume(), acemq.outbox_release('retired')")
     as_role(shop, "had_producer", "INSERT INTO orders VALUES (2); SELECT remind(2)")
@@ -133,7 +134,7 @@ def test_waiting_messages_are_sent(shop, broker):
     assert sorted(keys, key="insert".__eq__) == ["retired", "leased", "raw", "large", "reminded", "insert", "insert"]
 
 
-@pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("0.5.0"):]))
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES[RELEASES.index("0.5.0"):]))
 def test_a_dead_letter_and_a_move_go_on(shop, broker):
     as_role(shop, "had_operator", "SELECT acemq.relay_resume()")
     broker.ensure_running()
@@ -163,7 +164,7 @@ def test_a_part_of_a_set_keeps_working(old):
                 as_role(old, role, f"SELECT acemq.{call}('audit')")
 
 
-@pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("0.5.0"):]))
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES[RELEASES.index("0.5.0"):]))
 def test_roles_manage_consumers_as_before(shop):
     check_consumer_roles(shop)
 
@@ -177,6 +178,7 @@ def test_every_table_has_a_primary_key(fresh):
 
 
 @pytest.mark.long_only
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES))
 def test_a_failed_upgrade_changes_nothing(old):
     before = catalog(old)
     with pytest.raises(psycopg2.errors.DivisionByZero):
@@ -185,6 +187,7 @@ def test_a_failed_upgrade_changes_nothing(old):
 
 
 @pytest.mark.long_only
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES))
 def test_instances_migrate_at_once(old):
     with concurrent.futures.ThreadPoolExecutor() as pool:
         list(pool.map(lambda _: as_role(old, OWNER, script()), range(3)))

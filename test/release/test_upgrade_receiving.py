@@ -12,7 +12,7 @@ import pytest
 
 from checks import await_until
 from consuming import publish_all
-from history import COMMITS, previous_in_gate
+from history import COMMITS, oldest_and_previous, previous_in_gate
 from make_dump import DUMPS, PRIVILEGE_SETS, SETS_SINCE_0_2_0, client, create_roles, run_script
 from prepared import prepared_database
 from upgraded import DUE, GRANTS, as_role, check_consumer_roles, check_returns, check_stores, connect_to, received
@@ -70,6 +70,7 @@ def test_rows_are_unchanged(shop, release):
 
 
 @both_ways
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES))
 def test_unfinished_work_is_finished_once(shop, broker):
     shop.sql("TRUNCATE effects")
     vhost = connect_to(broker, shop)
@@ -93,7 +94,7 @@ def test_unfinished_work_is_finished_once(shop, broker):
 
 @pytest.mark.long_only
 @both_ways
-@pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("0.5.0"):]))
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES[RELEASES.index("0.5.0"):]))
 def test_a_dead_letter_a_move_and_a_stalled_run_go_on(shop, broker):
     assert shop.sql("SELECT key FROM runs WHERE problem LIKE '%permission denied%'") == [("stalled",)]
     connect_to(broker, shop)
@@ -104,7 +105,7 @@ def test_a_dead_letter_a_move_and_a_stalled_run_go_on(shop, broker):
 
 
 @both_ways
-@pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("1.4.0"):]))
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES[RELEASES.index("1.4.0"):]))
 def test_a_published_view_goes_on(shop, broker):
     vhost = connect_to(broker, shop)
     vhost.declare("copy", exchange="depots")
@@ -141,6 +142,7 @@ def test_an_existing_saga_keeps_each_reply_ahead_of_its_timeout(shop, broker):
 
 
 @both_ways
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES))
 def test_roles_and_views_work_as_before(shop):
     check_stores(shop)
     assert as_role(shop, "had_producer", "SELECT place_order(2)") == [("order-2",)]
@@ -156,6 +158,7 @@ def test_roles_and_views_work_as_before(shop):
 
 
 @pytest.mark.parametrize("how", ["updated"])
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES))
 def test_roles_get_the_new_functions_of_their_sets(shop):
     for access in PRIVILEGE_SETS + SETS_SINCE_0_2_0:
         shop.sql(f"DROP ROLE IF EXISTS gets_{access}; CREATE ROLE gets_{access}")

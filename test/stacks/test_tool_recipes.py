@@ -12,7 +12,7 @@ from consuming import await_consumer, call
 from manual import code_block, edited
 from stacks import GENERAL_PAGE, TABLES, cases
 
-pytestmark = [pytest.mark.long_only, pytest.mark.starts_first, pytest.mark.usefixtures("relay"),
+pytestmark = [pytest.mark.long_only, pytest.mark.timeout(1800), pytest.mark.usefixtures("relay"),
               pytest.mark.parametrize("tool", cases("TOOLS"), ids=lambda tool: tool.name)]
 
 TRY_BEGIN = code_block(GENERAL_PAGE, containing="deploy_try_begin").strip()

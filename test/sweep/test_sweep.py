@@ -12,7 +12,7 @@ from broken_front import ignore_lanes
 from sweep_runs import SCENARIOS
 from sweep_search import Sweep, large_cluster
 
-RELEASE_SECONDS = 15 * 60
+RELEASE_SECONDS = 10 * 60  # of all cases together
 PAIRS = 100  # of each scenario on each install
 
 # Each schedule that has ever failed.  Add one with its fix, and see that it fails without.

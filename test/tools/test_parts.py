@@ -1,4 +1,4 @@
-"""The parts of dev/test --release and --long."""
+"""The parts of the tests beyond the gate."""
 
 import pathlib
 import re
@@ -18,58 +18,55 @@ def refusal(*arguments):
 
 
 def parts():
-    lines = [line.split() for line in (TESTS / "parts.txt").read_text().splitlines() if not line.startswith("#")]
-    return {name: items for name, *items in lines}
+    found = {}
+    for name, _, *tiers in map(str.split, re.findall(r"^\w.*", (TESTS / "parts.txt").read_text(), re.M)):
+        found.setdefault(name, []).extend(tiers)
+    return found
 
 
-def collected(*arguments):
-    done = subprocess.run([sys.executable, "-m", "pytest", "-q", "--collect-only", "--long", "-p", "no:cacheprovider",
-                           "--rootdir=.", *arguments], cwd=TESTS, capture_output=True, text=True, timeout=120)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return [line for line in done.stdout.splitlines() if "::" in line]
-
-
-def cases_of(part):
-    script = f'top=..; part={part}; . ../dev/lib/parts.sh; part_items; part_selection "$PWD"'
-    return collected(*subprocess.check_output(["bash", "-c", script], cwd=TESTS, text=True).splitlines())
-
-
-def test_the_parts_are_all_of_the_long_run():
+def test_each_tier_is_in_one_part():
     tiers = re.search(r"\(tiers: (.*)\)", refusal("no-such-tier"))[1].split()
-    items = [item for items in parts().values() if not items[0].startswith("@") for item in items]
-    files = {item for item in items if (TESTS / item).is_file()}
-    assert sorted(items) == sorted([*tiers, *files])
+    assert sorted(tier for name, own in parts().items() if name != "dotnet" for tier in own) == sorted(tiers)
 
 
-def test_a_marker_is_used_only_in_the_folders_of_its_part():
+def test_the_marker_dotnet_is_used_only_in_the_folders_of_its_part():
     """Elsewhere its cases would be in no part."""
-    for first, *folders in parts().values():
-        if first.startswith("@"):
-            users = [path for path in TESTS.glob("*/*.py") if f"mark.{first[1:]}" in path.read_text(encoding="utf-8")]
-            assert {path.parent.name for path in users} == set(folders)
+    users = [path for path in TESTS.glob("*/*.py") if re.search(r"mark\.dotnet", path.read_text(encoding="utf-8"))]
+    assert {path.parent.name for path in users} == set(parts()["dotnet"])
 
 
 @pytest.mark.long_only
-def test_each_case_of_the_recipes_is_in_one_part():
-    others = [case for part in ("clients", "programs", "limits") for case in cases_of(part)]
-    dotnet = cases_of("dotnet")
-    assert sorted(others + dotnet) == sorted(collected(*parts()["clients"]))
-    assert sorted(dotnet) == sorted(case for case in others + dotnet if "dotnet" in case)
+def test_the_part_dotnet_has_every_case_that_names_it():
+    def collected(*options):
+        said = subprocess.check_output([sys.executable, "-m", "pytest", "-q", "--collect-only", "--long", "--rootdir=.",
+                                        "-p", "no:cacheprovider", *options, *parts()["recipes"]], cwd=TESTS, text=True)
+        return [line for line in said.splitlines() if "::" in line]
+
+    assert collected("-m", "dotnet") == [case for case in collected() if "dotnet" in case]
 
 
 def test_every_part_runs_weekly():
     workflow = (TESTS.parent / ".github/workflows/weekly.yml").read_text()
     weekly = re.findall(r"\w+", " ".join(re.findall(r"part: (\[[^]]*|\w+)", workflow)))
-    assert sorted(weekly) == sorted(re.findall(r"^\w+", (TESTS / "parts.txt").read_text(), re.M))
+    assert sorted([*weekly, "versions"]) == sorted(parts())
 
 
-@pytest.mark.parametrize("arguments", [[], ["no-such-part"], ["sending", "docs"], ["sending", "--full"]])
+def test_the_part_versions_runs_on_every_other_version():
+    script = """top=..; for name in tiers platforms; do . ../dev/lib/$name.sh; done
+                choose_postgres() { pg_version=17; }; run_on() { echo "$1" ${2:-quick}; }; run_other_versions"""
+    said = subprocess.check_output(["bash", "-c", script], cwd=TESTS, text=True)
+    assert said.splitlines() == ["15 quick", "16 quick", "18 quick", "19 --full"]
+
+
+@pytest.mark.parametrize("arguments", [[], ["no-such-part"], ["product", "docs"], ["product", "--full"],
+                                       ["versions", "--on", "19"]])
 def test_a_wrong_call_runs_nothing(arguments):
     assert "--part" in refusal("--part", *arguments)
 
 
 @pytest.mark.parametrize("arguments", [["--release", "--from"], ["--release", "--from", "stat"], ["--from", "static"],
-                                       ["--release", "--from", "static", "--part", "static"]])
+                                       ["--release", "--from", "static", "--part", "static"],
+                                       ["--release", "--from", "manual"]])
 def test_only_a_release_check_is_resumed(arguments):
     assert "--from" in refusal(*arguments)
 
@@ -80,7 +77,8 @@ def test_the_release_check_runs_every_part_and_keeps_a_failure(tmp_path, first, 
     shutil.copytree(TESTS.parent / "dev", tmp_path / "dev")
     (tmp_path / "dev/test").write_text('#!/bin/sh\necho "ran $*"\n[ "$3" != bad ] && echo "2 passed, 0 failed"\n')
     (tmp_path / "test").mkdir()
-    (tmp_path / "test/parts.txt").write_text("# A comment.\none lint\nbad unit\nlast docs\n")
+    (tmp_path / "test/parts.txt").write_text("# A comment.\none release lint\none release gcc\nbad release unit\n"
+                                             "last release sagas\nother change docs\n")
     script = f"for name in common results parts; do . dev/lib/$name.sh; done; make_run_dir; run_release_check '{first}'"
     done = subprocess.run(["bash", "-c", script], cwd=tmp_path, capture_output=True, text=True, timeout=60)
     assert re.findall("^ran --release --part (.*)", done.stdout, re.M) == ran

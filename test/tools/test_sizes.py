@@ -48,12 +48,32 @@ def test_a_release_part_repeats_only_the_gates_cases_that_grow(tmp_path):
     sample = """
 @pytest.fixture
 def count(by_size): pass
-def test_same(bare_cluster, long_run): pass
+def test_same(long_run): pass
 def test_larger(count): pass
 def test_more_steps(slow_steps): pass
 @mark.long_only(except_every=2)
 @mark.parametrize("n", range(2))
 def test_slow(n): pass
 """
-    assert collected(tmp_path, {"test_a.py": sample}, "--release", "--without-gate") == [
-        "larger", "more_steps", "same[plain]", "slow[1]"]
+    found = collected(tmp_path, {"test_a.py": sample}, "--release", "--without-gate")
+    assert found == ["larger", "more_steps", "slow[1]"]
+
+
+def test_three_release_checks_run_every_plain_case_and_every_release(tmp_path):
+    sample = """
+import history
+history.COMMITS.update(dict.fromkeys(range(%d)))
+@mark.parametrize("n", range(30))
+def test_repeated(bare_cluster, n): pass
+@mark.long_only
+@mark.both_installs
+def test_asked(bare_cluster): pass
+@mark.parametrize("release", history.oldest_and_previous([*"abcdefghij", history.PREVIOUS]))
+def test_upgrade(release): pass
+"""
+    checks = [set(collected(tmp_path, {"test_a.py": sample % later}, "--release", "--without-gate"))
+              for later in range(3)]
+    always = {"asked[extension]", "asked[plain]", "upgrade[a]"}
+    assert set.intersection(*checks) == always
+    assert sorted(case for check in checks for case in check - always) == sorted(
+        [*(f"repeated[plain-{n}]" for n in range(30)), *(f"upgrade[{release}]" for release in "bcdefghij")])

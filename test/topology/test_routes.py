@@ -151,6 +151,7 @@ def test_repeats_neither_wait_nor_pile_up(db):
 
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in range(2, 12))])
+@pytest.mark.sampled
 def test_a_queue_gets_every_message_that_the_broker_would_route_to_it(site, seed):
     """The broker says which messages those are.  Of those that come straight from a topic exchange, no others wait."""
     chosen = random.Random(seed)
