@@ -27,6 +27,22 @@ def test_grants_by_hand_are_kept(own_cluster, install):
         assert len(before) > 100 and lost == set()
 
 
+@pytest.mark.both_installs
+def test_one_statement_grants_a_new_member_to_all_holders(module_db):
+    """Each GRANT rewrites the access list, so one for each role would take quadratic time."""
+    roles = [f'"{module_db.name} {n}"' for n in range(3)]
+    module_db.sql("BEGIN")
+    try:
+        for role in roles:
+            module_db.sql(f"""CREATE ROLE {role}; SELECT acemq.grant_access('{role[1:-1]}', 'requester')""")
+        ((statement,),) = module_db.sql("""
+            SELECT acemq._missing_set_grants(array_agg(key), '{}', '{}') FROM acemq._grantable_objects()
+            WHERE member IS DISTINCT FROM 'request_bytes'""")
+        assert "acemq.request_bytes(" in statement and all(role in statement for role in roles)
+    finally:
+        module_db.sql("ROLLBACK")
+
+
 def check_whole_sets(db, connection, statement):
     sets = [access for (access,) in db.sql("SELECT access FROM acemq._privilege_sets() WHERE is_marker")]
 
