@@ -179,7 +179,7 @@ copy_requests(TopologyRequests *requests)
 		Datum arguments = spi_value(row, COLUMN_ARGUMENTS, &isnull);
 
 		requests->items[row] = (TopologyRequest){.revision = column_text(row, COLUMN_REVISION),
-		                                         .method = column_text(row, COLUMN_METHOD),
+		                                         .method = topology_method_named(column_text(row, COLUMN_METHOD)),
 		                                         .name = column_text(row, COLUMN_NAME),
 		                                         .source = column_text(row, COLUMN_SOURCE),
 		                                         .routing_key = column_text(row, COLUMN_ROUTING_KEY),

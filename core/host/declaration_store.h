@@ -11,11 +11,58 @@
 
 #include "wire/wire_fields.h"
 
+/* What a request asks of the broker.  ask() in requester.c sends it. */
+typedef enum TopologyMethod
+{
+	METHOD_EXCHANGE,           /* declare it */
+	METHOD_TRANSIENT_EXCHANGE, /* the same, but it is not durable */
+	METHOD_QUEUE,
+	METHOD_BIND,
+	METHOD_UNBIND,
+	METHOD_UNBIND_UNUSED,       /* only if the queue has no consumer: see unused.c */
+	METHOD_UNBIND_UNUSED_LATER, /* the same, once an ordered consumer has had time to subscribe */
+	METHOD_LOOK,                /* whether a queue has a consumer */
+	METHOD_FIND_EXCHANGE,       /* these two look for a witness: see broker_loss.sql */
+	METHOD_FIND_QUEUE,
+	METHOD_EXPECT_EXCHANGE, /* these three look for what must not be lost: see expected.sql */
+	METHOD_EXPECT_QUEUE,
+	METHOD_EXPECT_MESSAGE,
+	METHOD_MESSAGE, /* publish the message that is expected */
+	METHOD_UNKNOWN
+} TopologyMethod;
+
+/* By its name in the results of acemq._declaration_requests() and acemq._witness_requests(). */
+static inline TopologyMethod
+topology_method_named(const char *name)
+{
+	static const char *const names[METHOD_UNKNOWN] = {
+	    [METHOD_EXCHANGE] = "exchange",
+	    [METHOD_TRANSIENT_EXCHANGE] = "transient exchange",
+	    [METHOD_QUEUE] = "queue",
+	    [METHOD_BIND] = "bind",
+	    [METHOD_UNBIND] = "unbind",
+	    [METHOD_UNBIND_UNUSED] = "unbind unused",
+	    [METHOD_UNBIND_UNUSED_LATER] = "unbind unused later",
+	    [METHOD_LOOK] = "look",
+	    [METHOD_FIND_EXCHANGE] = "find exchange",
+	    [METHOD_FIND_QUEUE] = "find queue",
+	    [METHOD_EXPECT_EXCHANGE] = "expect exchange",
+	    [METHOD_EXPECT_QUEUE] = "expect queue",
+	    [METHOD_EXPECT_MESSAGE] = "expect message",
+	    [METHOD_MESSAGE] = "message",
+	};
+
+	for (TopologyMethod method = 0; method < METHOD_UNKNOWN; method++)
+		if (strcmp(name, names[method]) == 0)
+			return method;
+	return METHOD_UNKNOWN;
+}
+
 /* All text is UTF-8.  A declaration may take several requests. */
 typedef struct TopologyRequest
 {
 	const char *revision;
-	const char *method; /* see ask() in requester.c, and unused.c */
+	TopologyMethod method;
 	const char *name;   /* of a binding: its queue */
 	const char *source; /* the type of an exchange, or the exchange of a binding */
 	const char *routing_key;

@@ -336,13 +336,13 @@ begin_pass(Pass *pass, DeclarationScope scope)
 static bool
 is_unbind(const TopologyRequest *request)
 {
-	return strcmp(request->method, "unbind") == 0 || unused_is_condition_of(request);
+	return request->method == METHOD_UNBIND || unused_is_condition_of(request);
 }
 
 static bool
 is_binding(const TopologyRequest *request)
 {
-	return strcmp(request->method, "bind") == 0 || is_unbind(request);
+	return request->method == METHOD_BIND || is_unbind(request);
 }
 
 /* The background pass is older, and must not undo a bind or an unbind of the urgent one. */
@@ -353,7 +353,7 @@ supersede(const TopologyRequest *newer)
 	{
 		TopologyRequest *older = &applier.background.requests.items[i];
 
-		if (strcmp(older->name, newer->name) == 0 && is_binding(older) && strcmp(older->method, newer->method) != 0 &&
+		if (strcmp(older->name, newer->name) == 0 && is_binding(older) && older->method != newer->method &&
 		    strcmp(older->source, newer->source) == 0 && strcmp(older->routing_key, newer->routing_key) == 0)
 			older->answer = "";
 	}
@@ -444,7 +444,12 @@ finish_pass(Pass *pass)
 static bool
 looks_for_witness(const Pass *pass)
 {
-	return pass->next < pass->requests.count && strncmp(pass->requests.items[pass->next].method, "find ", 5) == 0;
+	TopologyMethod method;
+
+	if (pass->next >= pass->requests.count)
+		return false;
+	method = pass->requests.items[pass->next].method;
+	return method == METHOD_FIND_EXCHANGE || method == METHOD_FIND_QUEUE;
 }
 
 static bool
@@ -487,13 +492,14 @@ report_broker_loss(Pass *pass)
 static bool
 is_expectation(const TopologyRequest *request)
 {
-	return strstr(request->method, "expect ") == request->method;
+	return request->method == METHOD_EXPECT_EXCHANGE || request->method == METHOD_EXPECT_QUEUE ||
+	       request->method == METHOD_EXPECT_MESSAGE;
 }
 
 static bool
 expects_message(const TopologyRequest *request)
 {
-	return strcmp(request->method, "expect message") == 0;
+	return request->method == METHOD_EXPECT_MESSAGE;
 }
 
 /*

@@ -27,7 +27,7 @@ static struct
 	Link *link; /* NULL: there is none */
 	TimestampTz connected_at;
 	TimestampTz sent_at;
-	bool is_published; /* of the method "message" */
+	bool is_published; /* of METHOD_MESSAGE */
 } requester;
 
 Link *
@@ -166,12 +166,6 @@ leave_message(BrokerConn *conn, int channel, const char *queue)
 	return broker_in_flight(conn, channel) > 0 ? BROKER_PENDING : BROKER_DONE;
 }
 
-static bool
-has_method(const TopologyRequest *request, const char *method)
-{
-	return strcmp(request->method, method) == 0;
-}
-
 /* Send the request, or look for its answer if it was sent. */
 static BrokerRequest
 ask(BrokerConn *conn, const TopologyRequest *request)
@@ -182,24 +176,38 @@ ask(BrokerConn *conn, const TopologyRequest *request)
 	BrokerDenial *denial = &requester.denial;
 
 	requester.outcome = REQUEST_DONE;
-	if (has_method(request, "look"))
-		return look_at_queue(conn, channel, request->name);
-	if (has_method(request, "find exchange") || has_method(request, "expect exchange"))
-		return broker_find_exchange(conn, channel, request->name, denial);
-	if (has_method(request, "find queue") || has_method(request, "expect queue"))
-		return broker_find_queue(conn, channel, request->name, denial);
-	if (has_method(request, "expect message"))
-		return look_for_message(conn, channel, request->name);
-	if (has_method(request, "message"))
-		return leave_message(conn, channel, request->name);
-	if (has_method(request, "exchange"))
-		return broker_declare_exchange(conn, channel, request->name, request->source, &request->arguments, denial);
-	if (has_method(request, "transient exchange"))
-		return broker_declare_transient_exchange(conn, channel, request->name, request->source, &request->arguments,
-		                                         denial);
-	if (has_method(request, "queue"))
-		return broker_ensure_queue(conn, channel, request->name, &request->arguments, denial);
-	return (has_method(request, "bind") ? broker_bind : broker_unbind)(conn, channel, &binding, denial);
+	switch (request->method)
+	{
+		case METHOD_LOOK:
+			return look_at_queue(conn, channel, request->name);
+		case METHOD_FIND_EXCHANGE:
+		case METHOD_EXPECT_EXCHANGE:
+			return broker_find_exchange(conn, channel, request->name, denial);
+		case METHOD_FIND_QUEUE:
+		case METHOD_EXPECT_QUEUE:
+			return broker_find_queue(conn, channel, request->name, denial);
+		case METHOD_EXPECT_MESSAGE:
+			return look_for_message(conn, channel, request->name);
+		case METHOD_MESSAGE:
+			return leave_message(conn, channel, request->name);
+		case METHOD_EXCHANGE:
+			return broker_declare_exchange(conn, channel, request->name, request->source, &request->arguments, denial);
+		case METHOD_TRANSIENT_EXCHANGE:
+			return broker_declare_transient_exchange(conn, channel, request->name, request->source, &request->arguments,
+			                                         denial);
+		case METHOD_QUEUE:
+			return broker_ensure_queue(conn, channel, request->name, &request->arguments, denial);
+		case METHOD_BIND:
+			return broker_bind(conn, channel, &binding, denial);
+		case METHOD_UNBIND:
+			return broker_unbind(conn, channel, &binding, denial);
+		case METHOD_UNBIND_UNUSED: /* unused.c turns these two into a look and an unbind */
+		case METHOD_UNBIND_UNUSED_LATER:
+		case METHOD_UNKNOWN:
+			break;
+	}
+	strlcpy(denial->text, "the declaration stands for an unknown request", sizeof(denial->text));
+	return BROKER_DENIED;
 }
 
 /* May it not borrow the relay's connection? */
@@ -207,10 +215,10 @@ static bool
 is_unsafe(const TopologyRequest *request, bool urgent)
 {
 	/* The relay would take the confirm for that of one of its own messages. */
-	if (has_method(request, "message"))
+	if (request->method == METHOD_MESSAGE)
 		return true;
 	/* RabbitMQ 3 closes the connection if it lacks the plugin for an exchange's type. */
-	return !urgent && has_method(request, "exchange") && strncmp(request->source, "x-", 2) == 0;
+	return !urgent && request->method == METHOD_EXCHANGE && strncmp(request->source, "x-", 2) == 0;
 }
 
 static RequestState
@@ -261,7 +269,7 @@ requester_poll(const TopologyRequest *request, bool urgent, const char **reason)
 	if (result != BROKER_PENDING)
 		requester.link = NULL;
 	/* A .dlq or .parked queue serves as well with another type. */
-	if (result == BROKER_DENIED && inequivalent_is_reason(requester.denial.text) && has_method(request, "queue") &&
+	if (result == BROKER_DENIED && inequivalent_is_reason(requester.denial.text) && request->method == METHOD_QUEUE &&
 	    (request->source == NULL || request->source[0] == '\0'))
 		return REQUEST_DONE;
 	return result == BROKER_DONE ? requester.outcome : result == BROKER_DENIED ? REQUEST_REFUSED : REQUEST_WAITS;

@@ -14,8 +14,8 @@ typedef enum RequestState
 	REQUEST_DONE,    /* the broker has applied it */
 	REQUEST_REFUSED, /* see *reason */
 	REQUEST_LOST,    /* there will be no answer: see *reason */
-	REQUEST_IN_USE,  /* to the method "look": the queue has a consumer, or may have one */
-	REQUEST_EMPTY,   /* to the method "expect message": the queue has none */
+	REQUEST_IN_USE,  /* to METHOD_LOOK: the queue has a consumer, or may have one */
+	REQUEST_EMPTY,   /* to METHOD_EXPECT_MESSAGE: the queue has none */
 	REQUEST_UNSAFE   /* not sent or given up, because it could close or block a connection */
 } RequestState;
 

@@ -44,23 +44,23 @@ wait_for_consumers(bool urgent)
 bool
 unused_is_condition_of(const TopologyRequest *request)
 {
-	return strcmp(request->method, "unbind unused") == 0 || strcmp(request->method, "unbind unused later") == 0;
+	return request->method == METHOD_UNBIND_UNUSED || request->method == METHOD_UNBIND_UNUSED_LATER;
 }
 
 RequestState
 unused_poll(TopologyRequest *request, TimestampTz loaded_at, bool urgent, const char **reason)
 {
-	TopologyRequest look = {.method = "look", .name = request->name};
+	TopologyRequest look = {.method = METHOD_LOOK, .name = request->name};
 	RequestState state;
 	char *binding;
 
-	if (strcmp(request->method, "unbind unused later") == 0 && !has_passed(loaded_at, TAKEOVER_MS))
+	if (request->method == METHOD_UNBIND_UNUSED_LATER && !has_passed(loaded_at, TAKEOVER_MS))
 		return wait_for_consumers(urgent);
 
 	state = requester_poll(&look, urgent, reason);
 	if (state == REQUEST_DONE)
 	{
-		request->method = "unbind";
+		request->method = METHOD_UNBIND;
 		return requester_poll(request, urgent, reason);
 	}
 	if (state != REQUEST_IN_USE)

@@ -132,7 +132,7 @@ declarations_load(TopologyRequests *requests, DeclarationScope scope, const char
 		const char *problem;
 
 		*request = (TopologyRequest){.revision = pstrdup(PQgetvalue(rows, row, COL_REVISION)),
-		                             .method = pstrdup(PQgetvalue(rows, row, COL_METHOD)),
+		                             .method = topology_method_named(PQgetvalue(rows, row, COL_METHOD)),
 		                             .name = pstrdup(PQgetvalue(rows, row, COL_NAME)),
 		                             .source = pstrdup(PQgetvalue(rows, row, COL_SOURCE)),
 		                             .routing_key = pstrdup(PQgetvalue(rows, row, COL_ROUTING_KEY)),
