@@ -2,30 +2,7 @@
  * main.c
  *		acemq-relay: its commands, options and environment.
  *
- * Calls run downwards:
- *
- *		service.c            the event loop, the heartbeat, `check`
- *		sender.c             leased rows -> broker -> reports
- *		outbox_watch.c       the polls of an idle sender, and the writers' hints
- *		claim_timer.c        when the next claim is due
- *		processes.c          what the receiver takes for a handler process: one of the next two kinds
- *		handler_process.c    a connection that calls handlers, in pipelined rounds
- *		endpoint_caller.c    a caller of endpoints, which posts one message at a time
- *		endpoint_store.c     the lookups of keys before those calls, and their records afterwards
- *		endpoint_call.c      one such call, and what its answer means
- *		endpoint_check.c     whether an endpoint is up, and its part of `check`
- *		endpoint_http.c      signed requests
- *		catalog_checks.c     which rounds look for migrations, and how often
- *		call.c               one call of a SQL handler, and the facts about its failure
- *		*_store.c            the libpq side of the interfaces in core/host
- *		message_value.c      a delivery as a parameter
- *		consumers.c          their definitions, leases and reports
- *		database.c           calls of SQL functions
- *		values.c             the values of their results, and array parameters
- *		conninfo.c           mistakes in the connection string
- *		spelling.c           misspelt environment variables
- *		liveness.c           signs of life, `alive`
- *		runtime.c            what core/ needs outside a server
+ * README.md lists the program's folders and files.
  */
 #include "base/liveness.h"
 #include "db/conninfo.h"

@@ -6,7 +6,7 @@
  * A worker has one relay.  Each module keeps its state to itself and calls only
  * modules below it in this list:
  *
- *		relay_presence.c whether the original of this database is connected too
+ *		relay_presence.c whether the original of this database is connected too (in ../fence)
  *		relay_upkeep.c   purging, counting, and what acemq.status shows
  *		relay_publish.c  memory -> broker, and its answers
  *		relay_settle.c   memory -> table

@@ -267,7 +267,8 @@ def test_paths_that_the_tree_names():
 
 
 @pytest.mark.parametrize("page", [TOP / "docs/internals/code.md", TOP / "bgworker/README.md", TOP / "core/README.md",
-                                  TOP / "sql/README.md", TOP / "CONTRIBUTING.md", TOP / "dev/README.md"],
+                                  TOP / "sql/README.md", TOP / "CONTRIBUTING.md", TOP / "dev/README.md",
+                                  TOP / "managed/README.md", TOP / "docs/internals/fence.md"],
                          ids=name_of)
 def test_files_and_functions_that_it_names(page):
     """A path is there; a function is in one of the files that its line names."""
@@ -283,8 +284,9 @@ def test_files_and_functions_that_it_names(page):
 
 def test_every_folder_is_named():
     """So that a new one gets its line in the page for the newcomer."""
-    described = text_of(TOP / "docs/internals/code.md") + text_of(TOP / "core/README.md")
-    folders = {name_of(path.parent) for path in files("core/*/*.[ch]", "src/*/*.c", "bgworker/*/*.c")}
+    described = "".join(map(text_of, files("docs/internals/code.md", "core/README.md", "managed/README.md")))
+    sources = files("core/*/*.[ch]", "src/*/*.c", "bgworker/*/*.c", "managed/*/*.c")
+    folders = {name_of(path.parent) for path in sources}
     assert [name for name in sorted(folders) if f"`{name}`" not in described] == []
 
 
