@@ -9,13 +9,15 @@ import time
 import uuid
 
 
-def await_until(condition, timeout=60.0, what=None, interval=0.02, ignoring=()):
+def await_until(condition, timeout=60.0, what=None, interval=None, ignoring=()):
     """Call `condition` until it is true and return what it returned.
 
     `what` (text, or a function that makes it) says what was waited for.
     Exceptions of the classes in `ignoring` count as "not yet".
+    Without an `interval`, a long wait asks less often, because asking takes CPU time from what is awaited.
     """
-    deadline = time.monotonic() + timeout
+    begun = time.monotonic()
+    deadline = begun + timeout
     problem = None
     while True:
         try:
@@ -27,7 +29,7 @@ def await_until(condition, timeout=60.0, what=None, interval=0.02, ignoring=()):
         if time.monotonic() > deadline:
             text = what() if callable(what) else what or "the condition holds"
             raise AssertionError(f"not within {timeout} s: {text}" + (f" (last error: {problem})" if problem else ""))
-        time.sleep(interval)
+        time.sleep(min(max((time.monotonic() - begun) / 10, 0.02), 0.1) if interval is None else interval)
 
 
 def await_empty_outbox(db, timeout=60.0, what=None, *, rows="acemq.outbox", ignoring=()):
