@@ -50,7 +50,7 @@ restart_as_root() {
 	! is_root || return 0
 	announce_sudo "$1"
 	exec sudo env PG_CONFIG="${PG_CONFIG:-}" ACEMQ_CHROOTS="${ACEMQ_CHROOTS:-}" ACEMQ_CASSERT="${ACEMQ_CASSERT:-}" \
-		ACEMQ_DURATIONS="${ACEMQ_DURATIONS:-}" "$BASH" "$0" "${@:2}"
+		ACEMQ_DURATIONS="${ACEMQ_DURATIONS:-}" ACEMQ_PYTHON="${ACEMQ_PYTHON:-}" "$BASH" "$0" "${@:2}"
 }
 
 # Things to undo, last one first.
