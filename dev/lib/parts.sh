@@ -13,6 +13,10 @@ require_part() {
 	grep -qxF -- "$2" <<<"$(part_names "${3:-}")" || die "$1 takes one of: $(part_names "${3:-}" | xargs)"
 }
 
+is_in_release_check() {
+	grep -qxF -- "$part" <<<"$(part_names release)"
+}
+
 part_tiers() {
 	awk -v part="$part" '$1 == part { for (i = 3; i <= NF; i++) print $i }' "$top/test/parts.txt"
 }

@@ -285,7 +285,9 @@ tier_pytest() {
 		*) options+=(-n 4 --timeout=1800 -m 'not dotnet') ;;
 	esac
 	# On another broker, the gate's cases are no repetition.
-	[[ -z $part || $size != release || -n ${ACEMQ_RABBITMQ_SBIN:-} ]] || options+=(--without-gate)
+	if is_in_release_check && [[ $size = release && -z ${ACEMQ_RABBITMQ_SBIN:-} ]]; then
+		options+=(--without-gate)
+	fi
 	paths=("${paths[@]/#/$tree/test/}")
 	# This compiles the files once for all workers, and lists the tests that an ordinary user's run will skip.
 	PYTHONDONTWRITEBYTECODE='' "$python" -m pytest -p no:cacheprovider --rootdir="$tree/test" -qq --collect-only \
