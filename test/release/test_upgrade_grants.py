@@ -4,7 +4,7 @@ import pytest
 
 from cluster import fetch
 from consuming import handler
-from history import PREVIOUS, previous_in_gate
+from history import PREVIOUS, oldest_and_previous
 from upgraded import GRANTS
 from upgrades import RELEASES, upgrading
 
@@ -61,7 +61,7 @@ def check_whole_sets(db, connection, statement):
 
 @pytest.mark.long_only
 @pytest.mark.both_installs
-@pytest.mark.parametrize("release", [RELEASES[0], *previous_in_gate(RELEASES[1:])])
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES))
 def test_a_role_with_a_set_gets_its_new_members(own_cluster, install, release):
     with upgrading(own_cluster, install, release) as upgrade:
         check_whole_sets(*upgrade)
@@ -80,7 +80,7 @@ def test_an_old_function_can_join_a_set(own_cluster, install):
 
 @pytest.mark.long_only
 @pytest.mark.both_installs
-@pytest.mark.parametrize("release", previous_in_gate(RELEASES))
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES))
 def test_an_earlier_producer_can_publish_a_view(own_cluster, install, release):
     own_cluster.sql("DROP ROLE IF EXISTS writer; CREATE ROLE writer LOGIN")
     with upgrading(own_cluster, install, release) as (db, connection, statement):
@@ -100,7 +100,7 @@ def test_an_earlier_producer_can_publish_a_view(own_cluster, install, release):
 
 @pytest.mark.long_only
 @pytest.mark.both_installs
-@pytest.mark.parametrize("release", previous_in_gate(RELEASES[RELEASES.index("0.5.0"):]))
+@pytest.mark.parametrize("release", oldest_and_previous(RELEASES[RELEASES.index("0.5.0"):]))
 def test_a_role_that_could_define_consumers_can_define_a_view(own_cluster, install, release):
     own_cluster.sql("DROP ROLE IF EXISTS deployer, sender; CREATE ROLE deployer LOGIN;"
                     "CREATE ROLE sender LOGIN ROLE deployer; ALTER ROLE deployer NOINHERIT")
