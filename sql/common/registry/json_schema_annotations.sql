@@ -12,34 +12,24 @@ DECLARE
         jsonb_build_object('root', root, 'ids', acemq._json_ids(root, acemq._json_draft(root)));
 BEGIN
     RETURN ARRAY(
-        WITH RECURSIVE found (place, container) AS (
-            SELECT '#', root
+        WITH RECURSIVE found (place, origin, name, member) AS (
+            SELECT '#', NULL, NULL, root
             UNION ALL
-            SELECT acemq._json_place(place, name), member FROM found, acemq._json_contents(container)
-            WHERE jsonb_typeof(member) IN ('object', 'array'))
-        SELECT acemq._json_referred(file, place, container ->> keyword)
-        FROM found JOIN acemq._json_keywords() AS k (keyword)
-             ON kind = 'reference' AND jsonb_typeof(container -> keyword) = 'string'
+            SELECT acemq._json_place(place, inner_one.name), place, inner_one.name, inner_one.member
+            FROM found, acemq._json_contents(found.member) inner_one
+            -- The keyword of each reference begins with "$".
+            WHERE starts_with(inner_one.name, '$') OR strpos(inner_one.member::text, '"$') > 0)
+        SELECT '#'
+        UNION
+        SELECT target FROM found, acemq._json_referred(file, origin, member #>> '{}') target
+        WHERE acemq._json_keyword_fact(name, 'kind') = 'reference' AND jsonb_typeof(member) = 'string'
+          AND target IS NOT NULL
         UNION
         SELECT acemq._json_place('#/components/schemas', name)
-        FROM acemq._json_contents(root #> '{components, schemas}')
-        UNION
-        SELECT '#'
-        EXCEPT
-        SELECT NULL);  -- a reference to another file
+        FROM acemq._json_contents(root #> '{components, schemas}'));
 END $$;
 COMMENT ON FUNCTION acemq._json_schema_places IS
     'internal: the places of a file''s root, its components and the targets of its references';
-
-CREATE OR REPLACE FUNCTION acemq._json_differences(one jsonb, other jsonb)
-    RETURNS TABLE (name text, of_one jsonb, of_other jsonb) LANGUAGE sql IMMUTABLE
-AS $$
-    SELECT * FROM acemq._json_contents(one) AS ones (name, of_one)
-                  FULL JOIN acemq._json_contents(other) AS others (name, of_other) USING (name)
-    WHERE of_one IS DISTINCT FROM of_other
-$$;
-COMMENT ON FUNCTION acemq._json_differences IS
-    'internal: the members in which two objects or arrays differ; null for one that is missing';
 
 -- `shape` is what the values are: a "schema", "schemas" in an array or by name, or "unknown".  The
 -- caller compares each of `schema_places`, so an unknown value at such a place is skipped.
@@ -60,7 +50,11 @@ BEGIN
         RETURN false;
     END IF;
 
-    FOR member IN SELECT * FROM acemq._json_differences(one, other) LOOP
+    FOR member IN
+        SELECT name, one #> ARRAY[name] AS of_one, other #> ARRAY[name] AS of_other
+        FROM acemq._json_contents(one || other)
+        WHERE one #> ARRAY[name] IS DISTINCT FROM other #> ARRAY[name]
+    LOOP
         holds := acemq._json_keyword_fact(member.name, 'value');
         IF shape = 'unknown' THEN
             member_shape := 'unknown';
@@ -96,15 +90,19 @@ DECLARE
     one constant jsonb := jsonb_build_object('root', a -> 0);
     other constant jsonb := jsonb_build_object('root', b -> 0);
     places text[];
+    place text;
 BEGIN
     IF (jsonb_typeof(a -> 0) = 'object' AND jsonb_typeof(b -> 0) = 'object') IS NOT TRUE THEN
         RETURN false;
     END IF;
     places := acemq._json_schema_places(a -> 0);
-    RETURN NOT EXISTS (
-        SELECT FROM unnest(places) place
-        WHERE NOT acemq._json_same_but_annotations(
-            acemq._json_at(one, place), acemq._json_at(other, place), 'schema', place, places));
+    FOREACH place IN ARRAY places LOOP
+        IF NOT acemq._json_same_but_annotations(acemq._json_at(one, place), acemq._json_at(other, place),
+                                                'schema', place, places) THEN
+            RETURN false;
+        END IF;
+    END LOOP;
+    RETURN true;
 END $$;
 COMMENT ON FUNCTION acemq._differ_only_in_annotations IS
     'internal: whether two JSON schemas are equal apart from their documentation';

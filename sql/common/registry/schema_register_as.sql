@@ -92,19 +92,28 @@ CREATE OR REPLACE FUNCTION acemq._id_of_version(subject text, version integer, d
 AS $$
 DECLARE
     id integer;
+    stored acemq.schema_registry;
+    content jsonb;
+    stored_content jsonb;
     known record;
 BEGIN
-    -- The subqueries parse the definition only if there is another one to compare it with.
-    SELECT max(v.id) INTO id FROM acemq.schema_versions($1) v
-    WHERE v.schema_version = version
-      AND (v.definition = $3 OR acemq._file_content(v.definition) = (SELECT acemq._file_content($3))
-           OR acemq._is_same_large_json(v.definition, $3));
-    IF id IS NULL THEN
-        SELECT max(v.id) INTO id FROM acemq.schema_versions($1) v
-        WHERE CASE WHEN v.schema_version = version AND acemq._is_json_schema(v.format)
-                   THEN acemq._differ_only_in_annotations(acemq._file_content(v.definition),
-                                                          (SELECT acemq._file_content($3))) END;
-    END IF;
+    -- The definitions are parsed only if their texts differ.
+    FOR stored IN
+        SELECT * FROM acemq.schema_versions($1) v WHERE v.schema_version = version ORDER BY v.id DESC
+    LOOP
+        IF stored.definition = definition THEN
+            RETURN stored.id;
+        END IF;
+        content := coalesce(content, acemq._file_content(definition));
+        stored_content := acemq._file_content(stored.definition COLLATE "default");
+        IF stored_content = content
+           OR acemq._is_same_large_json(stored.definition COLLATE "default", definition) THEN
+            RETURN stored.id;
+        ELSIF id IS NULL AND acemq._is_json_schema(stored.format)
+              AND acemq._differ_only_in_annotations(stored_content, content) THEN
+            id := stored.id;
+        END IF;
+    END LOOP;
     IF id IS NOT NULL THEN
         RETURN id;
     END IF;
