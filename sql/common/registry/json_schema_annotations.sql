@@ -50,6 +50,7 @@ BEGIN
         RETURN false;
     END IF;
 
+    -- The concatenation has each name, or each position, that either of the two has.
     FOR member IN
         SELECT name, one #> ARRAY[name] AS of_one, other #> ARRAY[name] AS of_other
         FROM acemq._json_contents(one || other)
