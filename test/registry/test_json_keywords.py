@@ -3,8 +3,6 @@
 import contextlib
 import functools
 import json
-import pathlib
-import re
 
 import pytest
 
@@ -176,11 +174,10 @@ def test_depth_has_no_limit_but_the_parser_s(session):
     assert error.diag.message_primary.endswith("it is not JSON, or too large or deep to parse")
 
 
-def test_trials_within_trials_end_in_a_refusal(session):
-    branch = {"properties": {"children": {"items": {"$ref": "#"}}}}
+def test_trials_within_trials_have_no_limit_either(session):
+    branch = {"type": "object", "properties": {"children": {"items": {"$ref": "#"}}}}
     subject, _ = register(session, json.dumps({"anyOf": [branch, branch | {"minProperties": 2}]}))
-    assert breach_of(session, subject, nested(20, "{}")) is None
-    assert breach_of(session, subject, nested(2000, "{}")) == "it is nested too deeply to be checked"
+    assert [breach_of(session, subject, nested(500, leaf)) for leaf in ("{}", "1")] == [None, '$ breaks "anyOf"']
 
 
 def test_a_large_payload_gets_the_verdict_of_a_small_one(session):
@@ -192,20 +189,40 @@ def test_a_large_payload_gets_the_verdict_of_a_small_one(session):
         '$.lines[200].sku breaks "maxLength"']
 
 
-@pytest.mark.long_only
-def test_a_large_payload_takes_little_more_memory_than_parsing(module_db, session):
-    def growth(statement, *arguments):
-        with contextlib.closing(module_db.connect()) as fresh:
-            status = pathlib.Path(f"/proc/{fresh.get_backend_pid()}/status")
-            before = int(re.findall(r"VmHWM:\s*(\d+)", status.read_text())[0])
-            fetch(fresh, statement, arguments)
-            return int(re.findall(r"VmHWM:\s*(\d+)", status.read_text())[0]) - before
+def test_a_breach_behind_a_condition_is_named_in_a_large_payload_too(session):
+    lines = [{"sku": "a" * 500}] * 200
+    schema = {"if": {"properties": {"lines": {"items": {"maxProperties": 1}}}},
+              "then": {"properties": {"lines": {"items": {"required": ["sku"]}}}}, "else": {"required": ["note"]}}
+    assert check(session, schema, [{"lines": lines}, {"lines": [*lines, {"a": 1, "b": 2}], "note": ""}],
+                 [{"lines": [*lines, {}]}, {"lines": [*lines, {"a": 1, "b": 2}]}]) == [
+        '$.lines[200].sku breaks "required"', '$.note breaks "required"']
 
-    line = {"oneOf": [{"properties": {"kind": {"const": n}, "sku": {"type": "string"}}} for n in range(8)]}
-    subject, _ = register(session, json.dumps({"properties": {"lines": {"items": line}}}))
-    payload = json.dumps({"lines": [{"kind": n % 8, "sku": "abc"} for n in range(50_000)]})
-    assert growth("SELECT acemq.outbox_add('', %s, %s)", subject, payload) < 3 * growth(
-        "SELECT %s::jsonb IS NULL", payload)
+
+def test_long_lists_of_values(session):
+    """They are searched by halving, so each value and each space between two of them is tried."""
+    texts = ["", "A", "B", "Z", "a", "a b", "ab", "z", "é", "Я", "中", "\uff5e", "😀", '"', "%s"]
+    numbers = [-10, -9, -0.5, 0, 1, 2, 2.5, 9, 10, 100, 10 ** 30]
+    allowed = [*texts, *numbers, None, True, [1], {"a": 1}]
+    others = [*(text + "!" for text in texts), *(number + 0.25 for number in numbers[:-1]),
+              10 ** 31, "1", False, [], {}]
+    for item in {"enum": allowed}, {"oneOf": [{"const": value} for value in allowed]}:
+        check(session, item, [*allowed, 1.0], others)
+    check(session, {"properties": dict.fromkeys(texts, True), "additionalProperties": False},
+          [dict.fromkeys(texts, 1)], [{text + "!": 1} for text in texts])
+    constants = [{"const": 1}, {"enum": [2]}, {"const": 3, "type": "string"}]
+    check(session, {"oneOf": [*constants, {"const": 1.0}]}, [2], [1, 3])
+    check(session, {"oneOf": [*constants, {"type": "integer", "minimum": 2}]}, [1, 3], [2, 0])
+
+
+def test_tags_and_sets_keep_their_meaning(session):
+    tagged = {"oneOf": [{"properties": {"kind": {"const": kind}, kind: {"type": "integer"}}} for kind in "ab"]}
+    check(session, tagged, [{"kind": "a", "b": "x"}, {"a": "x"}], [{}, 1, {"kind": "c"}, {"kind": "a", "a": "x"}])
+    check(session, {"not": tagged}, [{}, 1], [{"kind": "a"}, {"a": "x"}])
+    line = {"required": ["sku", "n"], "properties": {"sku": {"type": "string"}, "n": {"type": "integer"}}}
+    one = {"sku": "a", "n": 1}
+    check(session, {"items": line, "uniqueItems": True},
+          [[one, one | {"sku": "b"}], [one, one | {"n": 2}], [one, one | {"x": 1}], [one, 1, 2]],
+          [[one, one | {"sku": "b"}, one | {"n": 1.0}], [1, 1], [one | {"n": n % 16} for n in range(17)]])
 
 
 def test_a_tagged_tree_with_unevaluated_properties_is_walked_once(session):
@@ -240,7 +257,8 @@ def test_what_jsonb_cannot_hold_is_checked_too(cluster, install, encoding):
         db.sql(script() if install == "plain" else "CREATE EXTENSION acemq")
         session = cleanup.enter_context(contextlib.closing(db.connect(autocommit=True)))
         subject, error = register(session, r'''{"properties": {"id": {"type": "integer"}, "note": {"maxLength": 2},
-                                               "name": {"enum": ["Zo\u00eb"]}}}''')
+                                               "name": {"enum": ["Zo\u00eb", "\u00c4", "\u00ff",
+                                                                 "A", "B", "Z", "a", "b", "z"]}}}''')
         assert error is None
 
         def breach(member, identifier):

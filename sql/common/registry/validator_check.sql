@@ -1,7 +1,12 @@
 -- Checking a payload against one validator.  schema_validate.sql chooses the validator.
 
--- Such a validator has only a path, which refuses what it does not accept.  It must not refuse a
--- payload that 2.0.0 could not read, and so did not check.  Only the breach's name needs the schema.
+CREATE OR REPLACE FUNCTION acemq._json_can_be_walked(nodes jsonb) RETURNS boolean LANGUAGE sql IMMUTABLE
+AS $$ SELECT nodes #> '{0, $checks}' IS NOT NULL $$;
+COMMENT ON FUNCTION acemq._json_can_be_walked IS
+    'internal: false if 2.0.0 has compiled a validator, or if its schema could not be compiled';
+
+-- Such a validator has only a path, and takes whatever that accepts.  It must not refuse a payload that
+-- 2.0.0 could not read, and so did not check.  For the rest the schema is compiled, to name the breach.
 CREATE OR REPLACE FUNCTION acemq._validator_old_breach(validator acemq._validator, payload jsonb)
     RETURNS text LANGUAGE plpgsql
 AS $$
@@ -32,12 +37,13 @@ DECLARE
     -- The empty path makes a copy that is not compressed or stored elsewhere.
     nodes constant jsonb := validator.nodes #> '{}';
 BEGIN
-    IF nodes IS NULL OR nodes = '[]' THEN
+    IF NOT acemq._json_can_be_walked(nodes) THEN
         RETURN acemq._validator_old_breach(validator, payload);
     ELSIF payload IS NULL THEN
         RETURN 'it is not JSON, or too large or deep to parse';
     END IF;
-    RETURN acemq._json_walk(nodes, validator.paths, validator.measured_above, 0, payload, 0);
+    RETURN acemq._json_walk(nodes, validator.paths, validator.measured_above,
+                            ROW(0, payload #> '{}', '$', 'false'));
 EXCEPTION WHEN program_limit_exceeded THEN
     RETURN 'it is nested too deeply to be checked';
 END $$;
