@@ -1,4 +1,12 @@
 -- Compiling a JSON schema of the registry into a validator, and storing that.
+--
+-- An upgrade leaves the stored validators as they are, so that they keep their verdicts.  Registering a
+-- version again compiles it anew, unless "$release" in its first node names this release.  That is no
+-- column, because adding one would wait for all senders, and stop them.
+
+CREATE OR REPLACE FUNCTION acemq._validator_release() RETURNS text LANGUAGE sql
+AS $$ SELECT split_part(split_part(acemq.version(), 'SQL ', 2), ' ', 1) $$;
+COMMENT ON FUNCTION acemq._validator_release IS 'internal: the release of the functions that compile';
 
 -- The planner inlines this.
 CREATE OR REPLACE FUNCTION acemq._validators() RETURNS SETOF acemq._validator LANGUAGE sql STABLE
@@ -48,10 +56,12 @@ COMMENT ON FUNCTION acemq._validator_of IS 'internal: the validator for a JSON s
 CREATE OR REPLACE FUNCTION acemq._validator_is_current(entry acemq.schema_registry) RETURNS boolean
     LANGUAGE plpgsql
 AS $$
+DECLARE
+    release constant text := acemq._validator_release();
 BEGIN
     RETURN EXISTS (SELECT FROM acemq._validators()
                    WHERE (subject, version, fingerprint) = (entry.subject, entry.schema_version, entry.fingerprint)
-                     AND nodes IS NOT NULL);
+                     AND nodes #>> '{0, $release}' = release);
 END $$;
 COMMENT ON FUNCTION acemq._validator_is_current IS
     'internal: whether _validator_store() has nothing to do for a JSON schema';
@@ -87,9 +97,12 @@ BEGIN
                                  'acemq.schema_import(), which checks what it can.'));
     ELSIF fresh.path IS NULL THEN
         -- What an earlier release could compile stays in force.
-        SELECT path INTO fresh.path FROM acemq.schema_validator
+        SELECT path, nodes, paths, measured_above
+        INTO fresh.path, fresh.nodes, fresh.paths, fresh.measured_above FROM acemq._validators()
         WHERE (subject, version, fingerprint) = (entry.subject, entry.schema_version, entry.fingerprint);
     END IF;
+    fresh.nodes := jsonb_set(coalesce(fresh.nodes, '[]'), '{0}', coalesce(fresh.nodes -> 0, '{}')
+                             || jsonb_build_object('$release', acemq._validator_release()));
     IF fresh.path IS NULL THEN
         RAISE WARNING 'payloads of % are not checked: %', name, problem.message USING HINT = cure;
     ELSIF problem.message IS NOT NULL THEN
