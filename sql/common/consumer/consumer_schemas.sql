@@ -127,8 +127,7 @@ CREATE OR REPLACE FUNCTION acemq._received_refusal(
     SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
-    parsed constant record := acemq._parse_payload(acemq._without_bom(body));
-    payload jsonb := parsed.payload;
+    payload jsonb;
     refusal acemq._refusal;
     validator acemq._validator;
     nearest_named integer;
@@ -136,13 +135,18 @@ DECLARE
     facts jsonb;
     oldest_reader bigint;
 BEGIN
-    IF payload IS NULL AND NOT (envelope::jsonb @> '{"may_lack_payload": true}'
-                                AND acemq._is_json_document(body)) THEN
-        payload := acemq._schema_payload(body);
-        IF payload IS NULL THEN
-            RETURN NULL;
+    -- Nearly every body parses, and this is cheaper than a call.
+    BEGIN
+        payload := convert_from(acemq._without_bom(body), 'UTF8')::jsonb;
+    EXCEPTION WHEN data_exception OR feature_not_supported OR program_limit_exceeded OR out_of_memory
+                   OR internal_error THEN
+        IF NOT (envelope::jsonb @> '{"may_lack_payload": true}' AND acemq._is_json_document(body)) THEN
+            payload := acemq._schema_payload(body);
+            IF payload IS NULL THEN
+                RETURN NULL;
+            END IF;
         END IF;
-    END IF;
+    END;
     -- The row as one value would also fetch the large columns, which most messages do not need.
     SELECT * INTO validator FROM acemq._validators() v WHERE v.subject = $2 AND v.version = $3;
     PERFORM FROM acemq.deploy_schema d
@@ -167,7 +171,8 @@ BEGIN
     END IF;
     refusal := acemq._schema_verdict(subject, version, payload, true, true, nearest_named, oldest_reader);
     IF payload IS NULL AND refusal.sqlstate = '22023' THEN
-        refusal.message := format('%s (%s)', refusal.message, parsed.problem);
+        refusal.message := format('%s (%s)', refusal.message,
+                                  (acemq._parse_payload(acemq._without_bom(body))).problem);
     END IF;
     RETURN refusal;
 END $$;

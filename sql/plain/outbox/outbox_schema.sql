@@ -10,7 +10,8 @@ DECLARE
     opening bytea;
     is_document boolean;
 BEGIN
-    IF content_type COLLATE "C" ~* 'charset' THEN
+    -- Most content types spare this call.
+    IF content_type COLLATE "C" ~* 'charset' AND content_type COLLATE "C" !~* '; *charset=utf-8$' THEN
         charset := acemq._label_charset(content_type);
     END IF;
     IF NOT (is_labelled OR acemq._is_generic_type(content_type)) OR starts_with(charset, 'utf-16') THEN
