@@ -20,7 +20,7 @@ from cluster import Database
 from consuming import call, consumer
 from managed import Relay
 from manual import edited
-from receiver_app import WAIT, Receiver
+from receiver_app import MAX_ATTEMPTS, WAIT, Receiver
 from stacks import ENDPOINTS, Project, Route, cases
 
 SECRET = b"32 bytes that only the tests use"
@@ -60,7 +60,8 @@ class Application(Receiver):
     def definitions(self) -> str:
         if not self.is_served:
             return "SELECT acemq.declare_queue('receipts');"
-        return edited(DEFINITIONS, '{"concurrency"', '{"retry_delay": "20 ms", "retry_backoff": 1, "concurrency"')
+        retries = f'"max_attempts": {MAX_ATTEMPTS}, "retry_delay": "20 ms", "retry_backoff": 1'
+        return edited(DEFINITIONS, '"concurrency"', f'{retries}, "concurrency"')
 
     def __enter__(self) -> "Application":
         super().__enter__()
@@ -125,12 +126,12 @@ class Application(Receiver):
             response = client.getresponse()
             return response.status, response.read().decode(), response.getheader("Retry-After")
 
-    def deliver(self, key: str, secrets: tuple[bytes, ...] = (SECRET,), age: int = 0,
+    def deliver(self, key: str, secrets: tuple[bytes, ...] = (SECRET,), age: int = 0, edit: Callable[[str], str] = str,
                 **fields: object) -> tuple[int, str, str | None]:
-        """Posts as acemq-relay does."""
+        """Posts as acemq-relay does.  `edit` changes the JSON before it is signed."""
         message = {"consumer": "reports", "key": key, "id": key, "type": "order.placed", "version": 1,
                    "correlation_id": "café", "headers": {}, "payload": sale(), "body": None, **fields}
-        body, sent = json.dumps(message, ensure_ascii=False).encode(), int(time.time()) - age
+        body, sent = edit(json.dumps(message, ensure_ascii=False)).encode(), int(time.time()) - age
         digests = [hmac.digest(secret, f"id.{sent}.".encode() + body, "sha256") for secret in secrets]
         signatures = " ".join(f"v1,{base64.b64encode(digest).decode()}" for digest in digests)
         return self.post(body, {"webhook-id": "id", "webhook-timestamp": str(sent), "webhook-signature": signatures})

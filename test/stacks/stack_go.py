@@ -151,6 +151,20 @@ def lint(project):
 
 
 SWALLOW = "receipt := ", 'if sale.Total != nil && *sale.Total == -1 { tx.Exec(ctx, "SELECT 1 / 0"); return nil }; '
-ROUTES = [Route("Go", PAGE, "go", build_route, SWALLOW, lint)]
+THROWS = """
+    switch kind := *message.CorrelationID; kind {
+    case "login", "row", "invalid":
+        return fmt.Errorf("cause: %s: %w", kind, pgx.ErrNoRows)
+    case "crash":
+        panic("cause: crash")
+    case "amounts":
+        var payload struct{ Amounts []json.Number }
+        json.Unmarshal(message.Payload, &payload)
+        return fmt.Errorf("%w: %v", ErrRejected, payload.Amounts)
+    case "rejected":
+        return fmt.Errorf("%w: no such customer", ErrRejected)
+    }
+"""
+ROUTES = [Route("Go", PAGE, "go", build_route, SWALLOW, THROWS, lint)]
 SENDERS = [Sender(ROUTES[0], code_block(PAGE, "go", "pgx", "func place") + code_block(PAGE, "go", "Change a row"),
                   build_writer, ("revision + 1", "(SELECT revision + 1 FROM sales WHERE id = $1)"))]

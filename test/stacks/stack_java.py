@@ -184,12 +184,26 @@ def build_consumer(project, source, profile="jdbc,amqp"):
     return spring(profile, source) + " reports.Reports"
 
 
-def build_route(project, profile="jdbc,endpoint"):
+def build_route(project, profile="jdbc,endpoint,security"):
+    """Spring Security is set up as the examples' page says, so it refuses the page for errors."""
     project.write({"Application.java": """
         package reports;
 
+        import org.springframework.security.config.Customizer;
+        import org.springframework.security.config.annotation.web.builders.HttpSecurity;
+        import org.springframework.security.web.SecurityFilterChain;
+
         @org.springframework.boot.autoconfigure.SpringBootApplication
         class Application {
+            @org.springframework.context.annotation.Bean
+            SecurityFilterChain security(HttpSecurity http) {
+                return http
+                    .authorizeHttpRequests(to -> to.requestMatchers("/acemq/**").permitAll()
+                                                   .anyRequest().authenticated())
+                    .csrf(csrf -> csrf.ignoringRequestMatchers("/acemq/**"))
+                    .httpBasic(Customizer.withDefaults()).build();
+            }
+
             public static void main(String[] args) {
                 org.springframework.boot.SpringApplication.run(Application.class, args);
             }
@@ -214,6 +228,19 @@ CONSUMERS = [Consumer("Spring", PAGE, "spring/Reports.java", build_consumer, PAU
                       PAUSE)]
 SWALLOW = "var receipt", """if (Integer.valueOf(-1).equals(sale.total())) {
     try { db.sql("SELECT 1 / 0").query().singleValue(); } catch (RuntimeException error) { return; } }"""
-ROUTES = [Route("Spring", PAGE, "spring", build_route, SWALLOW, functools.partial(lint, profile="jdbc,endpoint"))]
+THROWS = """
+    switch (message.correlationId()) {
+        case "login" -> throw new org.springframework.security.access.AccessDeniedException("cause: login");
+        case "row", "invalid" -> throw new org.springframework.web.server.ResponseStatusException(
+            "row".equals(message.correlationId()) ? 404 : 422, "cause: " + message.correlationId(), null);
+        case "crash" -> throw new AssertionError("cause: crash");
+        case "amounts" -> throw new Endpoint.Rejected(java.util.Arrays.toString(
+            json.treeToValue(message.payload().get("amounts"), java.math.BigDecimal[].class)));
+        case "rejected" -> throw new Endpoint.Rejected("no such customer");
+        default -> { }
+    }
+"""
+ROUTES = [Route("Spring", PAGE, "spring", build_route, SWALLOW, THROWS,
+                functools.partial(lint, profile="jdbc,endpoint"))]
 SENDERS = [Sender(CONSUMERS[0], JPA_RECIPE + code_block(PAGE, "java", "Change a row"), build_writer,
                   ("entities.refresh(", "entities.lock("))]

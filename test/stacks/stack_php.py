@@ -38,8 +38,10 @@ SERVE = ("PHP_CLI_SERVER_WORKERS=16 php -q -d display_errors=1 -d error_log=/dev
 SYMFONY = r"""<?php
     require 'Doctrine/DBAL/autoload.php';
     require 'Symfony/Bundle/FrameworkBundle/autoload.php';
-    require 'src/Controller/EndpointController.php';
-    require 'src/Controller/ReportsController.php';
+    spl_autoload_register(function (string $class): void {
+        $file = __DIR__ . '/' . strtr($class, ['App\\' => 'src/', '\\' => '/']) . '.php';
+        is_file($file) && require $file;
+    });
 
     use Doctrine\DBAL\{Connection, DriverManager};
     use Symfony\Bundle\FrameworkBundle\{FrameworkBundle, Kernel\MicroKernelTrait};
@@ -104,8 +106,30 @@ def build_writer(project: Project, recipes: str) -> str:
 
 
 SWALLOW = "if (($sale['total'] ?? 0) === -1) { try { %s('SELECT 1 / 0'); } catch (\\Exception) { return; } } "
-ROUTES = [Route("PHP", PAGE, "php", build_route, ("$receipt = ", SWALLOW % "$db->query"), lint),
+THROWS = r"""
+    $print = fn ($amount) => is_string($amount) ? "\"$amount\"" : "$amount";
+    match ($message['correlation_id']) {
+        'login' => throw new \RuntimeException('cause: login', 401),
+        'row' => throw new \RuntimeException('cause: row', 404),
+        'invalid' => throw new \RuntimeException('cause: invalid', 422),
+        'crash' => throw new \TypeError('cause: crash'),
+        'amounts' => throw new Acemq\Rejected(implode(' ', array_map($print, $sale['amounts']))),
+        'rejected' => throw new Acemq\Rejected('no such customer'),
+        default => null,
+    };
+"""
+STATUSES = "Acemq\\receive(", "set_exception_handler(fn ($error) => http_response_code($error->getCode() ?: 422));"
+SYMFONY_THROWS = r"""
+    match ($message['correlation_id']) {
+        'login' => throw new \Symfony\Component\HttpKernel\Exception\UnauthorizedHttpException('Basic', 'cause: login'),
+        'row' => throw new \Symfony\Component\HttpKernel\Exception\NotFoundHttpException('cause: row'),
+        'invalid' =>
+            throw new \Symfony\Component\HttpKernel\Exception\UnprocessableEntityHttpException('cause: invalid'),
+        default => null,
+    };
+""" + THROWS.replace("Acemq\\", "")
+ROUTES = [Route("PHP", PAGE, "php", build_route, ("$receipt = ", SWALLOW % "$db->query"), THROWS, lint, STATUSES),
           Route("Symfony", PAGE, "symfony", build_symfony_route,
-                ("$receipt = ", SWALLOW % "$this->db->fetchOne"), lint)]
+                ("$receipt = ", SWALLOW % "$this->db->fetchOne"), SYMFONY_THROWS, lint)]
 SENDERS = [Sender(ROUTES[0], PLACE + code_block(PAGE, "php", "Change a row"), build_writer,
                   ("revision + 1", "(SELECT revision + 1 FROM sales WHERE id = :id)"))]

@@ -2,6 +2,7 @@
 
 import dataclasses
 import functools
+import textwrap
 
 import pins
 from manual import code_block, edited, printed_files
@@ -300,18 +301,40 @@ def lint(project):
     project.run("mkdir shop && mv *.py shop && mypy --strict -p shop" if is_package else "mypy --strict *.py")
 
 
+THROWS = """\
+match message["correlation_id"]:
+    case "login" | "row" | "invalid" as kind:
+        raise errors[kind](f"cause: {kind}")
+    case "crash":
+        raise ExceptionGroup("tasks have failed", [TypeError("cause: crash")])
+    case "amounts":
+        raise Rejected(" ".join(map(str, sale["amounts"])))
+    case "rejected":
+        raise Rejected("no such customer")
+"""
+DJANGO_THROWS = textwrap.indent("""\
+from django.core.exceptions import BadRequest, PermissionDenied
+from django.http import Http404
+errors = {"login": PermissionDenied, "row": Http404, "invalid": BadRequest}
+""" + THROWS, " " * 8)
+FASTAPI_THROWS = textwrap.indent("""\
+from functools import partial
+from fastapi import HTTPException
+errors = {kind: partial(HTTPException, status) for kind, status in [("login", 401), ("row", 404), ("invalid", 422)]}
+""" + THROWS, " " * 4)
+
 DJANGO_ROUTE = Route("Django", PAGE, "django", build_django_route, ("        receipt = ", """\
         if sale.get("total") == -1:
             with __import__("contextlib").suppress(Exception):
                 cursor.execute("SELECT 1 / 0")
             return
-"""), lint)
+"""), DJANGO_THROWS, lint)
 FASTAPI_ROUTE = Route("FastAPI", PAGE, "fastapi", build_fastapi_route, ("    receipt = ", """\
     if sale.get("total") == -1:
         with __import__("contextlib").suppress(Exception):
             await db.execute(text("SELECT 1 / 0"))
         return
-"""), lint)
+"""), FASTAPI_THROWS, lint)
 ROUTES = [
     DJANGO_ROUTE, FASTAPI_ROUTE,
     dataclasses.replace(FASTAPI_ROUTE, name="FastAPI-psycopg", lint=None,

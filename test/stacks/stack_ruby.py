@@ -113,6 +113,7 @@ def build_route(project):
               config.cache_classes = config.eager_load = true
               config.logger = Logger.new($stderr, level: :error)
               config.log_level = :error
+              config.action_dispatch.rescue_responses["KeyError"] = :unauthorized
             end
         """,
         "config/routes.rb": f"Rails.application.routes.draw {{ {route} }}",
@@ -132,6 +133,16 @@ def lint(project):
 
 SWALLOW = ('query("SELECT acemq.outbox_add',
            'return (query("SELECT 1 / 0") rescue raise ActiveRecord::Rollback) if sale["total"] == -1; ')
-ROUTES = [Route("Rails", PAGE, "rails", build_route, SWALLOW, lint)]
+THROWS = """
+    case message["correlation_id"]
+    when "login" then raise KeyError, "cause: login"
+    when "row" then raise ActiveRecord::RecordNotFound, "cause: row"
+    when "invalid" then raise ActiveRecord::RecordInvalid.new, "cause: invalid"
+    when "crash" then raise NotImplementedError, "cause: crash"
+    when "amounts" then raise Rejected, sale["amounts"].map(&:inspect).join(" ")
+    when "rejected" then raise Rejected, "no such customer"
+    end
+"""
+ROUTES = [Route("Rails", PAGE, "rails", build_route, SWALLOW, THROWS, lint)]
 SENDERS = [Sender(ROUTES[0], f"{ORMS[0].recipe}class Sale\n{code_block(PAGE, 'ruby', 'Change a row')}end\n",
                   build_writer, ("lock!", "reload"))]

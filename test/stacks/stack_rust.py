@@ -93,6 +93,20 @@ def lint(project):
 
 SWALLOW = ('sqlx::query(\n        "SELECT acemq.outbox_add',
            'if sale.total == Some(-1) { let _ = sqlx::query("SELECT 1 / 0").execute(tx).await; return Ok(()); }')
-ROUTES = [Route("Rust", PAGE, "rust", build_route, SWALLOW, lint)]
+THROWS = """
+    match message.correlation_id.as_deref().unwrap() {
+        kind @ ("login" | "row" | "invalid") => bail!("cause: {kind}"),
+        "crash" => panic!("cause: crash"),
+        "amounts" => {
+            #[derive(Deserialize)]
+            struct Payload { amounts: Vec<Box<serde_json::value::RawValue>> }
+            let payload: Payload = serde_json::from_str(&message.payload.to_string())?;
+            bail!(Rejected(serde_json::to_string(&payload.amounts)?))
+        }
+        "rejected" => bail!(Rejected("no such customer".into())),
+        _ => {}
+    }
+"""
+ROUTES = [Route("Rust", PAGE, "rust", build_route, SWALLOW, THROWS, lint)]
 SENDERS = [Sender(ROUTES[0], PLACE + code_block(PAGE, "rust", "Change a row"), build_writer,
                   ("revision + 1", "(SELECT revision + 1 FROM sales WHERE id = $1)"))]

@@ -195,5 +195,14 @@ def lint(project):
 
 SWALLOW = ("await tx.query(\n    `SELECT acemq.outbox_add",
            'if (sale.total === -1) return tx.query("SELECT 1 / 0").catch(() => {}); ')
-ROUTES = [Route("Express", PAGE, "express", build_route, SWALLOW, lint)]
+# Like axios, the first errors carry the status of a provider's answer, and the request with its secrets.
+THROWS = """
+    const kind = message.correlation_id;
+    const status = { login: 401, row: 404, invalid: 422 }[kind];
+    if (status) throw Object.assign(new Error(`cause: ${kind}`), { status, auth: process.env.PGPASSWORD });
+    if (kind === "crash") throw "cause: crash";
+    if (kind === "amounts") throw new Rejected(JSON.stringify(sale.amounts));
+    if (kind === "rejected") throw new Rejected("no such customer");
+"""
+ROUTES = [Route("Express", PAGE, "express", build_route, SWALLOW, THROWS, lint)]
 SENDERS = [Sender(ROUTES[0], RECIPES, build_writer, ('.for("update")', ""))]

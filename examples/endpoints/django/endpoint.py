@@ -1,7 +1,10 @@
 """Makes a Django view that takes the messages which acemq-relay posts, and handles each once."""
 
+import json
+import logging
 import os
 from collections.abc import Callable
+from decimal import Decimal
 from typing import Any
 
 from django.db import connection, transaction
@@ -13,6 +16,8 @@ MAX_BYTES = 32 * 1024 * 1024
 
 Message = dict[str, Any]
 
+logger = logging.getLogger(__name__)
+
 
 class Rejected(Exception):
     """A handler raises this to make its message a dead letter at once."""
@@ -23,22 +28,29 @@ def endpoint(consumer: str, handle: Callable[[Message], None]) -> Callable[[Http
     webhook = Webhook(os.environ["ACEMQ_ENDPOINT_SECRET"])
 
     def view(request: HttpRequest) -> HttpResponse:
+        try:
+            return answer(request)
+        except Rejected as error:
+            return refuse(422, str(error))
+        except Exception:
+            # Django or a middleware could answer 401, 404 or 422, which mean something else to the relay.
+            logger.exception("could not handle a message for %s", consumer)
+            return refuse(500, "see the log")
+
+    def answer(request: HttpRequest) -> HttpResponse:
         body = request.read(MAX_BYTES + 1)  # request.body refuses more than 2.5 MB
         if len(body) > MAX_BYTES:
             return refuse(413, "the message is too large")
         # Connect first, so that a refused login fails the relay's checks too, and the messages wait.
         connection.ensure_connection()
         try:
-            message = webhook.verify(body, dict(request.headers))
+            webhook.verify(body, dict(request.headers), json_parse=False)
         except WebhookVerificationError:
             return refuse(401, "wrong signature")
+        message = json.loads(body, parse_float=Decimal)  # a float would round amounts
         if message["consumer"] != consumer:
             return refuse(401, f"this route is for the consumer {consumer}")
-        try:
-            claim = handle_once(message, handle)
-        except Rejected as error:
-            return refuse(422, str(error))
-        if claim == "in_progress":
+        if handle_once(message, handle) == "in_progress":
             return refuse(409, "another request holds the key", {"Retry-After": "5"})
         return HttpResponse(status=204)
 

@@ -19,7 +19,7 @@ def handle(message: Message) -> None:
             SET total = excluded.total, revision = excluded.revision, deleted = excluded.deleted
             WHERE sale_copies.revision < excluded.revision
         """, [sale["id"], sale.get("total"), sale["revision"], message["type"] == "order.deleted"])
-        receipt = json.dumps({"id": sale["id"], "revision": sale["revision"]})
+        receipt = json.dumps({"id": int(sale["id"]), "revision": int(sale["revision"])})
         cursor.execute("SELECT acemq.outbox_add('', 'receipts', %s, ordering_key => %s, correlation_id => %s)",
                        [receipt, f"sale-{sale['id']}", message["correlation_id"]])
 

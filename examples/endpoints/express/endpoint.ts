@@ -9,6 +9,7 @@ export interface Message {
   key: string;
   type: string;
   correlation_id: string | null;
+  /** A number that JavaScript would change, such as 98765432109876.54, is a string here. */
   payload: unknown;
 }
 
@@ -29,7 +30,7 @@ export function endpoint(consumer: string, pool: Pool, handle: Handler): Router 
     } catch {
       return [401, "wrong signature"];
     }
-    const message = JSON.parse(body, largeIntegerAsText) as Message;
+    const message = JSON.parse(body, inexactAsText) as Message;
     if (message.consumer !== consumer) return [401, `this route is for the consumer ${consumer}`];
 
     await tx.query("BEGIN");
@@ -45,22 +46,33 @@ export function endpoint(consumer: string, pool: Pool, handle: Handler): Router 
 
   const rawBody = express.raw({ type: "application/json", limit: "32mb" });
   return express.Router().post(`/acemq/${consumer}`, rawBody, async (request, response) => {
-    // Connect first, so that a refused login fails the relay's checks too, and the messages wait.
-    const tx = await pool.connect();
+    let tx: PoolClient | undefined;
     try {
+      // Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+      tx = await pool.connect();
       const [status, text] = await answer(tx, request);
       tx.release();
       if (status === 409) response.set("Retry-After", "5");
       response.status(status).type("text").send(text);
     } catch (error) {
-      tx.release(true); // closes the connection, which rolls back
-      if (!(error instanceof Rejected)) throw error;
-      response.status(422).type("text").send(error.message);
+      tx?.release(true); // closes the connection, which rolls back
+      if (error instanceof Rejected) return void response.status(422).type("text").send(error.message);
+      // Express would answer with the error's own status, and 401 or 422 mean something else to the relay.
+      // The whole error must not be logged, because that of an HTTP client holds its credentials.
+      console.error(`could not handle a message for ${consumer}:`, error instanceof Error ? error.stack : error);
+      response.status(500).type("text").send("see the log");
     }
   });
 }
 
-// JSON.parse would round an integer above 2^53.
-function largeIntegerAsText(_key: string, value: unknown, context?: { source?: string }): unknown {
-  return Number.isInteger(value) && !Number.isSafeInteger(value) ? context?.source : value;
+// JSON.parse would round an integer above 2^53, and most other numbers with more than 15 digits.
+function inexactAsText(_key: string, value: unknown, context?: { source?: string }): unknown {
+  if (typeof value !== "number" || !context?.source) return value;
+  const isExact = Math.abs(value) <= Number.MAX_SAFE_INTEGER && digits(String(value)) === digits(context.source);
+  return isExact ? value : context.source;
+}
+
+/** The significant digits of a number, such as "105" for "-0.01050e7". */
+function digits(number: string): string | undefined {
+  return /[1-9](\d*[1-9])?/.exec(number.replace(/\.|e.*/gi, ""))?.[0];
 }

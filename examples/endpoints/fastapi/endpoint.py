@@ -1,10 +1,13 @@
 """Makes a FastAPI route that takes the messages which acemq-relay posts, and handles each once."""
 
+import json
+import logging
 import os
 from collections.abc import Awaitable, Callable
+from decimal import Decimal
 from typing import Any
 
-from fastapi import APIRouter, HTTPException, Request, Response
+from fastapi import APIRouter, Request, Response
 from sqlalchemy import text
 from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker
 from standardwebhooks import Webhook, WebhookVerificationError
@@ -14,12 +17,11 @@ MAX_BYTES = 32 * 1024 * 1024
 Message = dict[str, Any]
 Handler = Callable[[AsyncSession, Message], Awaitable[None]]
 
+logger = logging.getLogger(__name__)
 
-class Rejected(HTTPException):
+
+class Rejected(Exception):
     """A handler raises this to make its message a dead letter at once."""
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(422, reason)
 
 
 def endpoint(consumer: str, sessions: async_sessionmaker[AsyncSession], handle: Handler) -> APIRouter:
@@ -29,20 +31,33 @@ def endpoint(consumer: str, sessions: async_sessionmaker[AsyncSession], handle: 
 
     @router.post(f"/acemq/{consumer}", include_in_schema=False)
     async def receive(request: Request) -> Response:
+        try:
+            return await answer(request)
+        except Rejected as error:
+            return refuse(422, str(error))
+        except Exception:
+            # FastAPI or an exception handler could answer 401, 404 or 422, which mean something else to the relay.
+            logger.exception("could not handle a message for %s", consumer)
+            return refuse(500, "see the log")
+
+    async def answer(request: Request) -> Response:
         body = await read(request)
+        if body is None:
+            return refuse(413, "the message is too large")
         async with sessions.begin() as db:  # commits before the response
             # Connect first, so that a refused login fails the relay's checks too, and the messages wait.
             await db.connection()
             try:
-                message = webhook.verify(body, dict(request.headers))
+                webhook.verify(body, dict(request.headers), json_parse=False)
             except WebhookVerificationError:
-                raise HTTPException(401, "wrong signature") from None
+                return refuse(401, "wrong signature")
+            message = json.loads(body, parse_float=Decimal)  # a float would round amounts
             if message["consumer"] != consumer:
-                raise HTTPException(401, f"this route is for the consumer {consumer}")
+                return refuse(401, f"this route is for the consumer {consumer}")
             key = {"key": message["key"]}
             claim = await db.scalar(text("SELECT acemq.idempotency_claim(:key)"), key)
             if claim == "in_progress":
-                raise HTTPException(409, "another request holds the key", {"Retry-After": "5"})
+                return refuse(409, "another request holds the key", {"Retry-After": "5"})
             if claim == "claimed":
                 await handle(db, message)
                 # This fails if the handler has swallowed an error, after which a commit would silently roll back.
@@ -52,11 +67,15 @@ def endpoint(consumer: str, sessions: async_sessionmaker[AsyncSession], handle: 
     return router
 
 
-async def read(request: Request) -> bytes:
-    """request.body() would read any amount."""
+async def read(request: Request) -> bytes | None:
+    """Returns None for a body that is too large. request.body() would read any amount."""
     body = bytearray()
     async for chunk in request.stream():
         body += chunk
         if len(body) > MAX_BYTES:
-            raise HTTPException(413, "the message is too large")
+            return None
     return bytes(body)
+
+
+def refuse(status: int, reason: str, headers: dict[str, str] | None = None) -> Response:
+    return Response(reason, status, headers, "text/plain")

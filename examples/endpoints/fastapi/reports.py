@@ -21,7 +21,7 @@ async def handle(db: AsyncSession, message: Message) -> None:
         WHERE sale_copies.revision < excluded.revision
     """), {"id": sale["id"], "total": sale.get("total"), "revision": sale["revision"],
            "deleted": message["type"] == "order.deleted"})
-    receipt = json.dumps({"id": sale["id"], "revision": sale["revision"]})
+    receipt = json.dumps({"id": int(sale["id"]), "revision": int(sale["revision"])})
     await db.execute(
         text("SELECT acemq.outbox_add('', 'receipts', :receipt, ordering_key => :key, correlation_id => :correlation)"),
         {"receipt": receipt, "key": f"sale-{sale['id']}", "correlation": message["correlation_id"]})

@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"os"
+	"runtime/debug"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -17,6 +19,7 @@ import (
 const maxBytes = 32 << 20
 
 // Message is the body of a request from acemq-relay.
+// Decode the payload's amounts into json.Number or a decimal type, since float64 and any would round them.
 type Message struct {
 	Consumer      string          `json:"consumer"`
 	Key           string          `json:"key"`
@@ -52,9 +55,14 @@ func Endpoint(consumer string, pool *pgxpool.Pool, handle Handler) (http.Handler
 			return
 		}
 		defer db.Release()
-		var message Message
-		if webhook.Verify(body, r.Header) != nil || json.Unmarshal(body, &message) != nil {
+		if webhook.Verify(body, r.Header) != nil {
 			http.Error(w, "wrong signature", http.StatusUnauthorized)
+			return
+		}
+		var message Message
+		if err := json.Unmarshal(body, &message); err != nil {
+			slog.Error("could not read a message", "error", err)
+			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
 		if message.Consumer != consumer {
@@ -77,6 +85,13 @@ func Endpoint(consumer string, pool *pgxpool.Pool, handle Handler) (http.Handler
 }
 
 func handleOnce(ctx context.Context, db *pgxpool.Conn, message Message, handle Handler) (claim string, err error) {
+	// After a panic, net/http would close the connection, and a middleware could answer anything.
+	defer func() {
+		if cause := recover(); cause != nil {
+			slog.Error("a handler has panicked", "key", message.Key, "stack", string(debug.Stack()))
+			err = fmt.Errorf("panic: %v", cause)
+		}
+	}()
 	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
 		err := tx.QueryRow(ctx, "SELECT acemq.idempotency_claim($1)", message.Key).Scan(&claim)
 		if err != nil || claim != "claimed" {

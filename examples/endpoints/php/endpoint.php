@@ -23,7 +23,15 @@ final class Rejected extends \RuntimeException
 function receive(string $consumer, \PDO $db, callable $handle): void
 {
     http_response_code(500); // After exit or a fatal error, PHP could answer 200.
-    [$status, $text] = answer($consumer, $db, $handle);
+    try {
+        [$status, $text] = answer($consumer, $db, $handle);
+    } catch (Rejected $error) {
+        [$status, $text] = [422, $error->getMessage()];
+    } catch (\Throwable $error) {
+        // The application's own exception handler could answer 401 or 422, which mean something else to the relay.
+        error_log("could not handle a message for $consumer: $error");
+        [$status, $text] = [500, 'see the log'];
+    }
     http_response_code($status);
     header('Content-Type: text/plain');
     echo $text;
@@ -39,7 +47,7 @@ function answer(string $consumer, \PDO $db, callable $handle): array
     if (!isSigned($body)) {
         return [401, 'wrong signature'];
     }
-    $message = json_decode($body, true, flags: JSON_THROW_ON_ERROR);
+    $message = decode($body);
     if ($message['consumer'] !== $consumer) {
         return [401, "this route is for the consumer $consumer"];
     }
@@ -54,16 +62,33 @@ function answer(string $consumer, \PDO $db, callable $handle): array
         return [409, 'another request holds the key'];
     }
     if ($state === 'claimed') {
-        try {
-            $handle($db, $message);
-        } catch (Rejected $error) {
-            return [422, $error->getMessage()];
-        }
+        $handle($db, $message);
         // This fails if the handler has swallowed an error, after which a commit would silently roll back.
         $db->prepare('SELECT acemq.idempotency_confirm(?)')->execute([$message['key']]);
     }
     $db->commit();
     return [204, ''];
+}
+
+/**
+ * A number that PHP would change as a float, such as 98765432109876.54, becomes a string.
+ *
+ * @return array<string, mixed>
+ */
+function decode(string $json): array
+{
+    $numberOutsideStrings = '/"(?:[^"\\\\]++|\\\\.)*+"(*SKIP)(*FAIL)|-?\d[\d.eE+-]*/';
+    $json = preg_replace_callback($numberOutsideStrings, function (array $match): string {
+        [$number] = $match;
+        return digits((string) ($number + 0)) === digits($number) ? $number : "\"$number\"";
+    }, $json);
+    return json_decode($json, true, flags: JSON_THROW_ON_ERROR | JSON_BIGINT_AS_STRING);
+}
+
+/** The significant digits of a number, such as "105" for "-0.01050e7". */
+function digits(string $number): string
+{
+    return trim(preg_replace('/[-.]|e.*/i', '', $number), '0');
 }
 
 /** As in Standard Webhooks, whose header can list several signatures. */

@@ -9,15 +9,26 @@ class EndpointController < ActionController::Metal
   MAX_BYTES = 32.megabytes
 
   def receive
-    body = request.body.read(MAX_BYTES + 1).to_s
+    verify(request.body.read(MAX_BYTES + 1).to_s)
+  rescue Rejected => e
+    answer(422, e.message)
+  rescue StandardError, ScriptError => e
+    # Rails would answer some errors with 404, and others with 422, which makes a dead letter at once.
+    Rails.logger.error("could not handle a message for #{consumer}: #{e.full_message(highlight: false)}")
+    answer(500, "see the log")
+  end
+
+  private
+
+  def verify(body)
     return answer(413, "the message is too large") if body.bytesize > MAX_BYTES
 
     # Connect first, so that a refused login fails the relay's checks too, and the messages wait.
     ApplicationRecord.connection.verify!
-    signed?(body) ? take(JSON.parse(body)) : answer(401, "wrong signature")
-  end
+    return answer(401, "wrong signature") unless signed?(body)
 
-  private
+    take(JSON.parse(body, decimal_class: BigDecimal)) # A Float would round amounts.
+  end
 
   def take(message)
     return answer(401, "this route is for the consumer #{consumer}") if message["consumer"] != consumer
@@ -27,8 +38,6 @@ class EndpointController < ActionController::Metal
     when "in_progress" then answer(409, "another request holds the key", "Retry-After" => "5")
     else answer(500, "the handler has raised ActiveRecord::Rollback")
     end
-  rescue Rejected => e
-    answer(422, e.message)
   end
 
   def handle_once(message)

@@ -1,9 +1,13 @@
 //! Takes the messages that acemq-relay posts to an axum route, and handles each once.
 
-use anyhow::{Context, Result};
+use std::panic::AssertUnwindSafe;
+
+use anyhow::{Context, Result, anyhow};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use futures_util::FutureExt;
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use sqlx::{PgConnection, PgPool};
 use standardwebhooks::Webhook;
 
@@ -16,7 +20,8 @@ pub struct Message {
     pub key: String,
     pub r#type: String,
     pub correlation_id: Option<String>,
-    pub payload: serde_json::Value,
+    /// The JSON as it was sent, since a `Value` would round amounts.
+    pub payload: Box<RawValue>,
 }
 
 /// A handler returns this error to make its message a dead letter at once.
@@ -56,7 +61,11 @@ impl Endpoint {
         body: &[u8],
         handle: impl AsyncFnOnce(&mut PgConnection, &Message) -> Result<()>,
     ) -> Response {
-        let answer = self.answer(headers, body, handle).await;
+        // After a panic, axum would close the connection without an answer.
+        let answer = AssertUnwindSafe(self.answer(headers, body, handle))
+            .catch_unwind()
+            .await
+            .unwrap_or_else(|_| Err(anyhow!("the handler has panicked")));
         answer.unwrap_or_else(|error| match error.downcast() {
             Ok(Rejected(reason)) => (StatusCode::UNPROCESSABLE_ENTITY, reason).into_response(),
             Err(error) => {

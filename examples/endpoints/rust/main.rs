@@ -24,7 +24,7 @@ struct Sale {
 
 async fn handle(tx: &mut PgConnection, message: &Message) -> Result<()> {
     let kind = message.r#type.as_str();
-    let sale = match (kind, Sale::deserialize(&message.payload)) {
+    let sale = match (kind, Sale::deserialize(&*message.payload)) {
         ("order.placed" | "order.changed" | "order.deleted", Ok(sale)) => sale,
         _ => bail!(Rejected(format!("unknown message: {kind}"))),
     };

@@ -13,6 +13,8 @@ import java.util.Map;
 import java.util.function.Consumer;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.http.MediaType;
 import org.springframework.http.ResponseEntity;
@@ -22,14 +24,19 @@ import org.springframework.transaction.support.TransactionTemplate;
 import tools.jackson.core.StreamReadConstraints;
 import tools.jackson.core.json.JsonFactory;
 import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.cfg.JsonNodeFeature;
 import tools.jackson.databind.json.JsonMapper;
 
 /** Takes the messages that acemq-relay posts to a controller, and handles each once. */
 @Component
 public class Endpoint {
     private static final int MAX_BYTES = 32 << 20;
-    private static final JsonMapper JSON = new JsonMapper(JsonFactory.builder()
-        .streamReadConstraints(StreamReadConstraints.builder().maxStringLength(MAX_BYTES).build()).build());
+    private static final Logger LOG = LoggerFactory.getLogger(Endpoint.class);
+    private static final JsonFactory PARSERS = JsonFactory.builder()
+        .streamReadConstraints(StreamReadConstraints.builder().maxStringLength(MAX_BYTES).build()).build();
+    // A double would round amounts.
+    private static final JsonMapper JSON = JsonMapper.builder(PARSERS)
+        .enable(JsonNodeFeature.USE_BIG_DECIMAL_FOR_FLOATS).build();
 
     private final JdbcClient db;
     private final TransactionTemplate transaction;
@@ -70,6 +77,10 @@ public class Endpoint {
                 : refusal(401).body("wrong signature"));
         } catch (Rejected error) {
             return refusal(422).body(error.getMessage());
+        } catch (RuntimeException | Error error) {
+            // Spring Security or an exception handler could answer 401, 404 or 422, which mean something else to the relay.
+            LOG.error("could not handle a message for {}", consumer, error);
+            return refusal(500).body("see the log");
         }
     }
 

@@ -5,14 +5,18 @@ declare(strict_types=1);
 namespace App\Controller;
 
 use Doctrine\DBAL\Connection;
+use Psr\Log\LoggerInterface;
 use Symfony\Component\HttpFoundation\Request;
 use Symfony\Component\HttpFoundation\Response;
-use Symfony\Component\HttpKernel\Exception\UnprocessableEntityHttpException;
+use Symfony\Contracts\Service\Attribute\Required;
 
 /** Takes the messages that acemq-relay posts, and handles each once. */
 abstract class EndpointController
 {
     private const MAX_BYTES = 32 << 20;
+
+    #[Required]
+    public LoggerInterface $endpointLogger;
 
     public function __construct(protected readonly Connection $db)
     {
@@ -22,11 +26,27 @@ abstract class EndpointController
      * Only its work in $this->db commits with the message's key, so flush an entity manager before you return.
      *
      * @param array<string, mixed> $message
-     * @throws UnprocessableEntityHttpException to make the message a dead letter at once
+     * @throws Rejected to make the message a dead letter at once
      */
     abstract protected function handle(array $message): void;
 
     protected function receive(string $consumer, Request $request): Response
+    {
+        try {
+            return $this->answer($consumer, $request);
+        } catch (Rejected $error) {
+            return self::refuse(422, $error->getMessage());
+        } catch (\Throwable $error) {
+            // Symfony would answer some errors with 401, 404 or 422, which mean something else to the relay.
+            $this->endpointLogger->error(
+                'could not handle a message for {consumer}: {reason}',
+                ['consumer' => $consumer, 'reason' => $error->getMessage(), 'exception' => $error],
+            );
+            return self::refuse(500, 'see the log');
+        }
+    }
+
+    private function answer(string $consumer, Request $request): Response
     {
         $body = stream_get_contents($request->getContent(true), self::MAX_BYTES + 1);
         if (strlen($body) > self::MAX_BYTES) {
@@ -37,15 +57,11 @@ abstract class EndpointController
         if (!self::isSigned($request, $body)) {
             return self::refuse(401, 'wrong signature');
         }
-        $message = json_decode($body, true, flags: JSON_THROW_ON_ERROR);
+        $message = self::decode($body);
         if ($message['consumer'] !== $consumer) {
             return self::refuse(401, "this route is for the consumer $consumer");
         }
-        try {
-            $claim = $this->db->transactional(fn () => $this->handleOnce($message));
-        } catch (UnprocessableEntityHttpException $error) {
-            return self::refuse(422, $error->getMessage());
-        }
+        $claim = $this->db->transactional(fn () => $this->handleOnce($message));
         return $claim === 'in_progress'
             ? self::refuse(409, 'another request holds the key', ['Retry-After' => '5'])
             : new Response(status: 204);
@@ -61,6 +77,27 @@ abstract class EndpointController
             $this->db->executeQuery('SELECT acemq.idempotency_confirm(?)', [$message['key']]);
         }
         return $claim;
+    }
+
+    /**
+     * A number that PHP would change as a float, such as 98765432109876.54, becomes a string.
+     *
+     * @return array<string, mixed>
+     */
+    private static function decode(string $json): array
+    {
+        $numberOutsideStrings = '/"(?:[^"\\\\]++|\\\\.)*+"(*SKIP)(*FAIL)|-?\d[\d.eE+-]*/';
+        $json = preg_replace_callback($numberOutsideStrings, function (array $match): string {
+            [$number] = $match;
+            return self::digits((string) ($number + 0)) === self::digits($number) ? $number : "\"$number\"";
+        }, $json);
+        return json_decode($json, true, flags: JSON_THROW_ON_ERROR | JSON_BIGINT_AS_STRING);
+    }
+
+    /** The significant digits of a number, such as "105" for "-0.01050e7". */
+    private static function digits(string $number): string
+    {
+        return trim(preg_replace('/[-.]|e.*/i', '', $number), '0');
     }
 
     /** As in Standard Webhooks, whose header can list several signatures. */

@@ -7,7 +7,6 @@ namespace App\Controller;
 use Symfony\Component\HttpFoundation\Request;
 use Symfony\Component\HttpFoundation\Response;
 use Symfony\Component\HttpKernel\Attribute\AsController;
-use Symfony\Component\HttpKernel\Exception\UnprocessableEntityHttpException;
 use Symfony\Component\Routing\Annotation\Route;
 
 /** Keeps a copy of each sale. */
@@ -24,7 +23,7 @@ final class ReportsController extends EndpointController
     {
         ['type' => $type, 'payload' => $sale] = $message;
         if (!in_array($type, ['order.placed', 'order.changed', 'order.deleted'], true) || $sale === null) {
-            throw new UnprocessableEntityHttpException("unknown message: $type");
+            throw new Rejected("unknown message: $type");
         }
         $this->db->executeStatement('
             INSERT INTO sale_copies (id, total, revision, deleted) VALUES (?, ?, ?, ?)

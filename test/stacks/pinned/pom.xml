@@ -102,6 +102,15 @@
       </dependencies>
     </profile>
     <profile>
+      <id>security</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-security</artifactId>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>stream</id>
       <dependencies>
         <dependency>
