@@ -37,7 +37,7 @@ def built_route(route: Route, files: tuple[tuple[str, str], ...]) -> tuple[Proje
     place, swallow = route.swallow
     assert sum(place in text for _, text in files) == 1
     project = Project(processes.new_dir("route"))
-    project.write({name: re.sub(r"(Retry-After\W+)5", r"\g<1>1", text.replace(place, swallow + place))
+    project.write({name: re.sub(r"(holds the key\D*)5\b", r"\g<1>1", text.replace(place, swallow + place))
                    for name, text in files})
     return project, route.build(project)
 

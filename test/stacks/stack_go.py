@@ -163,6 +163,12 @@ THROWS = """
         return fmt.Errorf("%w: %v", ErrRejected, payload.Amounts)
     case "rejected":
         return fmt.Errorf("%w: no such customer", ErrRejected)
+    case "unavailable":
+        return fmt.Errorf("could not charge: %w", Unavailable("the provider is down", 29.5e9))
+    case "postponed":
+        return Postponed("not yet", 86400e9)
+    case "overdue":
+        return Postponed("not yet", -3e9)
     }
 """
 ROUTES = [Route("Go", PAGE, "go", build_route, SWALLOW, THROWS, lint)]

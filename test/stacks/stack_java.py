@@ -237,6 +237,10 @@ THROWS = """
         case "amounts" -> throw new Endpoint.Rejected(java.util.Arrays.toString(
             json.treeToValue(message.payload().get("amounts"), java.math.BigDecimal[].class)));
         case "rejected" -> throw new Endpoint.Rejected("no such customer");
+        case "unavailable" ->
+            throw new Endpoint.Unavailable("the provider is down", java.time.Duration.ofMillis(29_500));
+        case "postponed" -> throw new Endpoint.Postponed("not yet", java.time.Duration.ofDays(1));
+        case "overdue" -> throw new Endpoint.Postponed("not yet", java.time.Duration.ofSeconds(-3));
         default -> { }
     }
 """

@@ -115,6 +115,9 @@ THROWS = r"""
         'crash' => throw new \TypeError('cause: crash'),
         'amounts' => throw new Acemq\Rejected(implode(' ', array_map($print, $sale['amounts']))),
         'rejected' => throw new Acemq\Rejected('no such customer'),
+        'unavailable' => throw new Acemq\Unavailable('the provider is down', seconds: 29.5),
+        'postponed' => throw new Acemq\Postponed('not yet', seconds: 86400),
+        'overdue' => throw new Acemq\Postponed('not yet', seconds: -3),
         default => null,
     };
 """

@@ -302,6 +302,7 @@ def lint(project):
 
 
 THROWS = """\
+from datetime import timedelta
 match message["correlation_id"]:
     case "login" | "row" | "invalid" as kind:
         raise errors[kind](f"cause: {kind}")
@@ -311,15 +312,23 @@ match message["correlation_id"]:
         raise Rejected(" ".join(map(str, sale["amounts"])))
     case "rejected":
         raise Rejected("no such customer")
+    case "unavailable":
+        raise Unavailable("the provider is down", timedelta(seconds=29.5))
+    case "postponed":
+        raise Postponed("not yet", timedelta(days=1))
+    case "overdue":
+        raise Postponed("not yet", timedelta(seconds=-3))
 """
 DJANGO_THROWS = textwrap.indent("""\
 from django.core.exceptions import BadRequest, PermissionDenied
 from django.http import Http404
+from .endpoint import Postponed, Unavailable
 errors = {"login": PermissionDenied, "row": Http404, "invalid": BadRequest}
 """ + THROWS, " " * 8)
 FASTAPI_THROWS = textwrap.indent("""\
 from functools import partial
 from fastapi import HTTPException
+from endpoint import Postponed, Unavailable
 errors = {kind: partial(HTTPException, status) for kind, status in [("login", 401), ("row", 404), ("invalid", 422)]}
 """ + THROWS, " " * 4)
 

@@ -141,6 +141,9 @@ THROWS = """
     when "crash" then raise NotImplementedError, "cause: crash"
     when "amounts" then raise Rejected, sale["amounts"].map(&:inspect).join(" ")
     when "rejected" then raise Rejected, "no such customer"
+    when "unavailable" then raise Unavailable.new("the provider is down", 29.5)
+    when "postponed" then raise Postponed.new("not yet", 1.day)
+    when "overdue" then raise Postponed.new("not yet", -3.seconds)
     end
 """
 ROUTES = [Route("Rails", PAGE, "rails", build_route, SWALLOW, THROWS, lint)]

@@ -94,6 +94,8 @@ def lint(project):
 SWALLOW = ('sqlx::query(\n        "SELECT acemq.outbox_add',
            'if sale.total == Some(-1) { let _ = sqlx::query("SELECT 1 / 0").execute(tx).await; return Ok(()); }')
 THROWS = """
+    use endpoint::{Postponed, Unavailable};
+    use std::time::Duration;
     match message.correlation_id.as_deref().unwrap() {
         kind @ ("login" | "row" | "invalid") => bail!("cause: {kind}"),
         "crash" => panic!("cause: crash"),
@@ -104,6 +106,9 @@ THROWS = """
             bail!(Rejected(serde_json::to_string(&payload.amounts)?))
         }
         "rejected" => bail!(Rejected("no such customer".into())),
+        "unavailable" => Err(Unavailable("the provider is down".into(), Duration::from_millis(29_500)))?,
+        "postponed" => bail!(Postponed("not yet".into(), Duration::from_hours(24))),
+        "overdue" => bail!(Postponed("not yet".into(), Duration::ZERO)),
         _ => {}
     }
 """

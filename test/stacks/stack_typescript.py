@@ -203,6 +203,10 @@ THROWS = """
     if (kind === "crash") throw "cause: crash";
     if (kind === "amounts") throw new Rejected(JSON.stringify(sale.amounts));
     if (kind === "rejected") throw new Rejected("no such customer");
+    const { Postponed, Unavailable } = await import("./endpoint.ts");
+    if (kind === "unavailable") throw new Unavailable("the provider is down", 29_500);
+    if (kind === "postponed") throw new Postponed("not yet", 86_400_000);
+    if (kind === "overdue") throw new Postponed("not yet", -3000);
 """
 ROUTES = [Route("Express", PAGE, "express", build_route, SWALLOW, THROWS, lint)]
 SENDERS = [Sender(ROUTES[0], RECIPES, build_writer, ('.for("update")', ""))]

@@ -2,8 +2,10 @@
 
 import json
 import logging
+import math
 import os
 from collections.abc import Callable
+from datetime import timedelta
 from decimal import Decimal
 from typing import Any
 
@@ -23,6 +25,28 @@ class Rejected(Exception):
     """A handler raises this to make its message a dead letter at once."""
 
 
+class Later(Exception):
+    """The message comes again after the delay, and loses no attempt. Raise one of the two subclasses."""
+
+    status: int
+
+    def __init__(self, reason: str, delay: timedelta) -> None:
+        super().__init__(reason)
+        self.delay = delay
+
+
+class Unavailable(Later):
+    """Something that all messages need is down or busy."""
+
+    status = 503
+
+
+class Postponed(Later):
+    """The cause concerns only this message."""
+
+    status = 409
+
+
 def endpoint(consumer: str, handle: Callable[[Message], None]) -> Callable[[HttpRequest], HttpResponse]:
     """The handler's work in the database "default" commits with the message's key."""
     webhook = Webhook(os.environ["ACEMQ_ENDPOINT_SECRET"])
@@ -32,6 +56,9 @@ def endpoint(consumer: str, handle: Callable[[Message], None]) -> Callable[[Http
             return answer(request)
         except Rejected as error:
             return refuse(422, str(error))
+        except Later as error:
+            seconds = max(1, math.ceil(error.delay.total_seconds()))
+            return refuse(error.status, str(error), {"Retry-After": str(seconds)})
         except Exception:
             # Django or a middleware could answer 401, 404 or 422, which mean something else to the relay.
             logger.exception("could not handle a message for %s", consumer)
@@ -50,23 +77,23 @@ def endpoint(consumer: str, handle: Callable[[Message], None]) -> Callable[[Http
         message = json.loads(body, parse_float=Decimal)  # a float would round amounts
         if message["consumer"] != consumer:
             return refuse(401, f"this route is for the consumer {consumer}")
-        if handle_once(message, handle) == "in_progress":
-            return refuse(409, "another request holds the key", {"Retry-After": "5"})
+        handle_once(message, handle)
         return HttpResponse(status=204)
 
     setattr(view, "login_required", False)  # as @login_not_required does, from Django 5.1
     return csrf_exempt(view)
 
 
-def handle_once(message: Message, handle: Callable[[Message], None]) -> str:
+def handle_once(message: Message, handle: Callable[[Message], None]) -> None:
     with transaction.atomic(), connection.cursor() as cursor:
         cursor.execute("SELECT acemq.idempotency_claim(%s)", [message["key"]])
         claim: str = cursor.fetchone()[0]
+        if claim == "in_progress":
+            raise Postponed("another request holds the key", timedelta(seconds=5))
         if claim == "claimed":
             handle(message)
             # This fails if the handler has swallowed an error, after which a commit would silently roll back.
             cursor.execute("SELECT acemq.idempotency_confirm(%s)", [message["key"]])
-    return claim
 
 
 def refuse(status: int, text: str, headers: dict[str, str] | None = None) -> HttpResponse:

@@ -19,11 +19,34 @@ export type Handler = (tx: PoolClient, message: Message) => Promise<void>;
 /** A handler throws this to make its message a dead letter at once. */
 export class Rejected extends Error {}
 
+/** The message comes again after the delay, and loses no attempt. */
+abstract class Later extends Error {
+  abstract readonly status: number;
+  readonly delayMs: number;
+
+  constructor(reason: string, delayMs: number) {
+    super(reason);
+    this.delayMs = delayMs;
+  }
+}
+
+/** A handler throws this when something that all messages need is down or busy. */
+export class Unavailable extends Later {
+  readonly status = 503;
+}
+
+/** A handler throws this when only its own message must wait. */
+export class Postponed extends Later {
+  readonly status = 409;
+}
+
+type Answer = [status: number, text?: string, headers?: Record<string, string>];
+
 /** Mount it before express.json() and any login, because the signature covers the raw body. */
 export function endpoint(consumer: string, pool: Pool, handle: Handler): Router {
   const webhook = new Webhook(process.env.ACEMQ_ENDPOINT_SECRET ?? "");
 
-  async function answer(tx: PoolClient, request: Request): Promise<[status: number, text?: string]> {
+  async function answer(tx: PoolClient, request: Request): Promise<Answer> {
     const body = String(request.body);
     try {
       webhook.verify(body, request.headers as Record<string, string>);
@@ -33,15 +56,16 @@ export function endpoint(consumer: string, pool: Pool, handle: Handler): Router 
     const message = JSON.parse(body, inexactAsText) as Message;
     if (message.consumer !== consumer) return [401, `this route is for the consumer ${consumer}`];
 
-    await tx.query("BEGIN");
-    const { rows } = await tx.query<{ claim: string }>("SELECT acemq.idempotency_claim($1) AS claim", [message.key]);
-    if (rows[0]?.claim === "claimed") {
-      await handle(tx, message);
-      // This fails if the handler has swallowed an error, after which a commit would silently roll back.
-      await tx.query("SELECT acemq.idempotency_confirm($1)", [message.key]);
+    try {
+      await handleOnce(tx, message, handle);
+      return [204];
+    } catch (error) {
+      if (!(error instanceof Rejected || error instanceof Later)) throw error;
+      await tx.query("ROLLBACK");
+      if (!(error instanceof Later)) return [422, error.message];
+      const seconds = error.delayMs > 0 ? Math.ceil(error.delayMs / 1000) : 1;
+      return [error.status, error.message, { "Retry-After": String(seconds) }];
     }
-    await tx.query("COMMIT");
-    return rows[0]?.claim === "in_progress" ? [409, "another request holds the key"] : [204];
   }
 
   const rawBody = express.raw({ type: "application/json", limit: "32mb" });
@@ -50,19 +74,29 @@ export function endpoint(consumer: string, pool: Pool, handle: Handler): Router 
     try {
       // Connect first, so that a refused login fails the relay's checks too, and the messages wait.
       tx = await pool.connect();
-      const [status, text] = await answer(tx, request);
+      const [status, text, headers = {}] = await answer(tx, request);
       tx.release();
-      if (status === 409) response.set("Retry-After", "5");
-      response.status(status).type("text").send(text);
+      response.status(status).set(headers).type("text").send(text);
     } catch (error) {
       tx?.release(true); // closes the connection, which rolls back
-      if (error instanceof Rejected) return void response.status(422).type("text").send(error.message);
       // Express would answer with the error's own status, and 401 or 422 mean something else to the relay.
       // The whole error must not be logged, because that of an HTTP client holds its credentials.
       console.error(`could not handle a message for ${consumer}:`, error instanceof Error ? error.stack : error);
       response.status(500).type("text").send("see the log");
     }
   });
+}
+
+async function handleOnce(tx: PoolClient, message: Message, handle: Handler): Promise<void> {
+  await tx.query("BEGIN");
+  const { rows } = await tx.query<{ claim: string }>("SELECT acemq.idempotency_claim($1) AS claim", [message.key]);
+  if (rows[0]?.claim === "in_progress") throw new Postponed("another request holds the key", 5 * 1000);
+  if (rows[0]?.claim === "claimed") {
+    await handle(tx, message);
+    // This fails if the handler has swallowed an error, after which a commit would silently roll back.
+    await tx.query("SELECT acemq.idempotency_confirm($1)", [message.key]);
+  }
+  await tx.query("COMMIT");
 }
 
 // JSON.parse would round an integer above 2^53, and most other numbers with more than 15 digits.

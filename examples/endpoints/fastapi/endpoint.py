@@ -2,8 +2,10 @@
 
 import json
 import logging
+import math
 import os
 from collections.abc import Awaitable, Callable
+from datetime import timedelta
 from decimal import Decimal
 from typing import Any
 
@@ -24,6 +26,28 @@ class Rejected(Exception):
     """A handler raises this to make its message a dead letter at once."""
 
 
+class Later(Exception):
+    """The message comes again after the delay, and loses no attempt. Raise one of the two subclasses."""
+
+    status: int
+
+    def __init__(self, reason: str, delay: timedelta) -> None:
+        super().__init__(reason)
+        self.delay = delay
+
+
+class Unavailable(Later):
+    """Something that all messages need is down or busy."""
+
+    status = 503
+
+
+class Postponed(Later):
+    """The cause concerns only this message."""
+
+    status = 409
+
+
 def endpoint(consumer: str, sessions: async_sessionmaker[AsyncSession], handle: Handler) -> APIRouter:
     """The handler's work in its session commits with the message's key. It must not commit by itself."""
     webhook = Webhook(os.environ["ACEMQ_ENDPOINT_SECRET"])
@@ -35,6 +59,9 @@ def endpoint(consumer: str, sessions: async_sessionmaker[AsyncSession], handle: 
             return await answer(request)
         except Rejected as error:
             return refuse(422, str(error))
+        except Later as error:
+            seconds = max(1, math.ceil(error.delay.total_seconds()))
+            return refuse(error.status, str(error), {"Retry-After": str(seconds)})
         except Exception:
             # FastAPI or an exception handler could answer 401, 404 or 422, which mean something else to the relay.
             logger.exception("could not handle a message for %s", consumer)
@@ -57,7 +84,7 @@ def endpoint(consumer: str, sessions: async_sessionmaker[AsyncSession], handle: 
             key = {"key": message["key"]}
             claim = await db.scalar(text("SELECT acemq.idempotency_claim(:key)"), key)
             if claim == "in_progress":
-                return refuse(409, "another request holds the key", {"Retry-After": "5"})
+                raise Postponed("another request holds the key", timedelta(seconds=5))
             if claim == "claimed":
                 await handle(db, message)
                 # This fails if the handler has swallowed an error, after which a commit would silently roll back.

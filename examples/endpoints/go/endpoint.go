@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net/http"
 	"os"
 	"runtime/debug"
+	"strconv"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -34,6 +37,25 @@ type Handler func(ctx context.Context, tx pgx.Tx, message Message) error
 
 // ErrRejected, wrapped in a handler's error, makes the message a dead letter at once.
 var ErrRejected = errors.New("rejected")
+
+// Unavailable is a handler's error when something that all messages need is down or busy.
+// The message comes again after the delay, and loses no attempt.
+func Unavailable(reason string, delay time.Duration) error {
+	return &laterError{http.StatusServiceUnavailable, reason, delay}
+}
+
+// Postponed is like Unavailable, for a cause that concerns only this message.
+func Postponed(reason string, delay time.Duration) error {
+	return &laterError{http.StatusConflict, reason, delay}
+}
+
+type laterError struct {
+	status int
+	reason string
+	delay  time.Duration
+}
+
+func (e *laterError) Error() string { return e.reason }
 
 // Endpoint makes a route that takes the messages which acemq-relay posts, and handles each once.
 func Endpoint(consumer string, pool *pgxpool.Pool, handle Handler) (http.HandlerFunc, error) {
@@ -69,22 +91,23 @@ func Endpoint(consumer string, pool *pgxpool.Pool, handle Handler) (http.Handler
 			http.Error(w, "this route is for the consumer "+consumer, http.StatusUnauthorized)
 			return
 		}
-		switch claim, err := handleOnce(r.Context(), db, message, handle); {
+		err = handleOnce(r.Context(), db, message, handle)
+		switch later, isLater := errors.AsType[*laterError](err); {
+		case isLater:
+			w.Header().Set("Retry-After", strconv.Itoa(max(1, int(math.Ceil(later.delay.Seconds())))))
+			http.Error(w, err.Error(), later.status)
 		case errors.Is(err, ErrRejected):
 			http.Error(w, err.Error(), http.StatusUnprocessableEntity)
 		case err != nil:
 			slog.Error("could not handle a message", "key", message.Key, "error", err)
 			http.Error(w, err.Error(), http.StatusInternalServerError)
-		case claim == "in_progress":
-			w.Header().Set("Retry-After", "5")
-			http.Error(w, "another request holds the key", http.StatusConflict)
 		default:
 			w.WriteHeader(http.StatusNoContent)
 		}
 	}, nil
 }
 
-func handleOnce(ctx context.Context, db *pgxpool.Conn, message Message, handle Handler) (claim string, err error) {
+func handleOnce(ctx context.Context, db *pgxpool.Conn, message Message, handle Handler) (err error) {
 	// After a panic, net/http would close the connection, and a middleware could answer anything.
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -92,10 +115,14 @@ func handleOnce(ctx context.Context, db *pgxpool.Conn, message Message, handle H
 			err = fmt.Errorf("panic: %v", cause)
 		}
 	}()
-	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+	return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+		var claim string
 		err := tx.QueryRow(ctx, "SELECT acemq.idempotency_claim($1)", message.Key).Scan(&claim)
-		if err != nil || claim != "claimed" {
+		if err != nil || claim == "duplicate" {
 			return err
+		}
+		if claim != "claimed" {
+			return Postponed("another request holds the key", 5*time.Second)
 		}
 		if err := handle(ctx, tx, message); err != nil {
 			return err
@@ -103,5 +130,4 @@ func handleOnce(ctx context.Context, db *pgxpool.Conn, message Message, handle H
 		_, err = tx.Exec(ctx, "SELECT acemq.idempotency_confirm($1)", message.Key)
 		return err
 	})
-	return claim, err
 }

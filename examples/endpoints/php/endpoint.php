@@ -1,6 +1,7 @@
 <?php
 
 // Takes a message that acemq-relay posts to a script, and handles it once.
+// phpcs:disable PSR1.Classes.ClassDeclaration.MultipleClasses -- This file needs no autoloader.
 
 declare(strict_types=1);
 
@@ -11,6 +12,27 @@ const MAX_BYTES = 32 << 20;
 /** A handler throws this to make its message a dead letter at once. */
 final class Rejected extends \RuntimeException
 {
+}
+
+/**
+ * A handler throws this when something that all messages need is down or busy.
+ * Its message comes again after the delay, and loses no attempt.
+ */
+final class Unavailable extends \RuntimeException
+{
+    public function __construct(string $reason, public readonly float $seconds)
+    {
+        parent::__construct($reason);
+    }
+}
+
+/** Like Unavailable, for a cause that concerns only this message. */
+final class Postponed extends \RuntimeException
+{
+    public function __construct(string $reason, public readonly float $seconds)
+    {
+        parent::__construct($reason);
+    }
 }
 
 /**
@@ -27,6 +49,9 @@ function receive(string $consumer, \PDO $db, callable $handle): void
         [$status, $text] = answer($consumer, $db, $handle);
     } catch (Rejected $error) {
         [$status, $text] = [422, $error->getMessage()];
+    } catch (Unavailable | Postponed $error) {
+        header('Retry-After: ' . max(1, ceil($error->seconds)));
+        [$status, $text] = [$error instanceof Unavailable ? 503 : 409, $error->getMessage()];
     } catch (\Throwable $error) {
         // The application's own exception handler could answer 401 or 422, which mean something else to the relay.
         error_log("could not handle a message for $consumer: $error");
@@ -58,8 +83,7 @@ function answer(string $consumer, \PDO $db, callable $handle): array
     $claim->execute([$message['key']]);
     $state = $claim->fetchColumn();
     if ($state === 'in_progress') {
-        header('Retry-After: 5');
-        return [409, 'another request holds the key'];
+        throw new Postponed('another request holds the key', seconds: 5);
     }
     if ($state === 'claimed') {
         $handle($db, $message);

@@ -6,12 +6,34 @@ class EndpointController < ActionController::Metal
   # A handler raises this to make its message a dead letter at once.
   class Rejected < StandardError; end
 
+  # The message comes again after the delay, which is a duration or a number of seconds, and loses no attempt.
+  class Later < StandardError
+    def initialize(reason, delay)
+      super(reason)
+      @delay = delay
+    end
+
+    def retry_after = [@delay.to_f.ceil, 1].max.to_s
+  end
+
+  # A handler raises this when something that all messages need is down or busy.
+  class Unavailable < Later
+    def status = 503
+  end
+
+  # A handler raises this when only its own message must wait.
+  class Postponed < Later
+    def status = 409
+  end
+
   MAX_BYTES = 32.megabytes
 
   def receive
-    verify(request.body.read(MAX_BYTES + 1).to_s)
+    verify_and_take
   rescue Rejected => e
     answer(422, e.message)
+  rescue Later => e
+    answer(e.status, e.message, "Retry-After" => e.retry_after)
   rescue StandardError, ScriptError => e
     # Rails would answer some errors with 404, and others with 422, which makes a dead letter at once.
     Rails.logger.error("could not handle a message for #{consumer}: #{e.full_message(highlight: false)}")
@@ -20,7 +42,8 @@ class EndpointController < ActionController::Metal
 
   private
 
-  def verify(body)
+  def verify_and_take
+    body = request.body.read(MAX_BYTES + 1).to_s
     return answer(413, "the message is too large") if body.bytesize > MAX_BYTES
 
     # Connect first, so that a refused login fails the relay's checks too, and the messages wait.
@@ -35,7 +58,7 @@ class EndpointController < ActionController::Metal
 
     case handle_once(message)
     when "claimed", "duplicate" then answer(204, "")
-    when "in_progress" then answer(409, "another request holds the key", "Retry-After" => "5")
+    when "in_progress" then raise Postponed.new("another request holds the key", 5.seconds)
     else answer(500, "the handler has raised ActiveRecord::Rollback")
     end
   end

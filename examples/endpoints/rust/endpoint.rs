@@ -1,8 +1,9 @@
 //! Takes the messages that acemq-relay posts to an axum route, and handles each once.
 
 use std::panic::AssertUnwindSafe;
+use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
@@ -24,15 +25,29 @@ pub struct Message {
     pub payload: Box<RawValue>,
 }
 
-/// A handler returns this error to make its message a dead letter at once.
+/// The errors with which a handler chooses the answer, as in `bail!(Rejected(reason))`.
 #[derive(Debug)]
-pub struct Rejected(pub String);
+#[allow(dead_code, reason = "a handler need not use them all")]
+pub enum Refusal {
+    /// The message becomes a dead letter at once.
+    Rejected(String),
+    /// Something that all messages need is down or busy.
+    /// This message comes again after the delay, and loses no attempt.
+    Unavailable(String, Duration),
+    /// The same, for a cause that concerns only this message.
+    Postponed(String, Duration),
+}
 
-impl std::fmt::Display for Rejected {
+pub use Refusal::{Postponed, Rejected, Unavailable};
+
+impl std::fmt::Display for Refusal {
     fn fmt(&self, formatter: &mut std::fmt::Formatter) -> std::fmt::Result {
-        formatter.write_str(&self.0)
+        let (Rejected(reason) | Unavailable(reason, _) | Postponed(reason, _)) = self;
+        formatter.write_str(reason)
     }
 }
+
+impl std::error::Error for Refusal {}
 
 pub struct Endpoint {
     consumer: &'static str,
@@ -68,6 +83,8 @@ impl Endpoint {
             .unwrap_or_else(|_| Err(anyhow!("the handler has panicked")));
         answer.unwrap_or_else(|error| match error.downcast() {
             Ok(Rejected(reason)) => (StatusCode::UNPROCESSABLE_ENTITY, reason).into_response(),
+            Ok(Unavailable(reason, delay)) => later(StatusCode::SERVICE_UNAVAILABLE, reason, delay),
+            Ok(Postponed(reason, delay)) => later(StatusCode::CONFLICT, reason, delay),
             Err(error) => {
                 eprintln!("could not handle a request: {error:#}");
                 (StatusCode::INTERNAL_SERVER_ERROR, "see the log").into_response()
@@ -96,8 +113,8 @@ impl Endpoint {
             .fetch_one(&mut *tx)
             .await?;
         if claim == "in_progress" {
-            let text = "another request holds the key";
-            return Ok((StatusCode::CONFLICT, [("Retry-After", "5")], text).into_response());
+            let reason = "another request holds the key".into();
+            bail!(Postponed(reason, Duration::from_secs(5)));
         }
         if claim == "claimed" {
             handle(&mut tx, &message).await?;
@@ -110,4 +127,9 @@ impl Endpoint {
         tx.commit().await?;
         Ok(StatusCode::NO_CONTENT.into_response())
     }
+}
+
+fn later(status: StatusCode, reason: String, delay: Duration) -> Response {
+    let seconds = delay.as_millis().div_ceil(1000).max(1);
+    (status, [("Retry-After", seconds.to_string())], reason).into_response()
 }

@@ -7,6 +7,7 @@ import com.standardwebhooks.exceptions.WebhookVerificationException;
 import jakarta.servlet.http.HttpServletRequest;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
@@ -55,6 +56,38 @@ public class Endpoint {
         }
     }
 
+    /** The message comes again after the delay, and loses no attempt. */
+    public static sealed class Later extends RuntimeException {
+        private static final long serialVersionUID = 1L;
+
+        private final int status;
+        private final long seconds;
+
+        private Later(int status, String reason, Duration delay) {
+            super(reason);
+            this.status = status;
+            this.seconds = Math.max(1, Math.ceilDiv(delay.toMillis(), 1000));
+        }
+    }
+
+    /** A handler throws this when something that all messages need is down or busy. */
+    public static final class Unavailable extends Later {
+        private static final long serialVersionUID = 1L;
+
+        public Unavailable(String reason, Duration delay) {
+            super(503, reason, delay);
+        }
+    }
+
+    /** A handler throws this when only its own message must wait. */
+    public static final class Postponed extends Later {
+        private static final long serialVersionUID = 1L;
+
+        public Postponed(String reason, Duration delay) {
+            super(409, reason, delay);
+        }
+    }
+
     Endpoint(JdbcClient db, TransactionTemplate transaction, @Value("${ACEMQ_ENDPOINT_SECRET}") String secret)
             throws EmptyWebhookSecretException {
         this.db = db;
@@ -63,6 +96,7 @@ public class Endpoint {
     }
 
     /** The handler's work in Spring's transaction commits with the message's key. */
+    @SuppressWarnings("PMD.AvoidCatchingGenericException")
     public ResponseEntity<String> receive(String consumer, HttpServletRequest request, Consumer<Message> handle)
             throws IOException {
         var bytes = request.getInputStream().readNBytes(MAX_BYTES + 1);
@@ -77,8 +111,10 @@ public class Endpoint {
                 : refusal(401).body("wrong signature"));
         } catch (Rejected error) {
             return refusal(422).body(error.getMessage());
+        } catch (Later error) {
+            return refusal(error.status).header("Retry-After", Long.toString(error.seconds)).body(error.getMessage());
         } catch (RuntimeException | Error error) {
-            // Spring Security or an exception handler could answer 401, 404 or 422, which mean something else to the relay.
+            // Spring Security or an exception handler could answer 401 or 422, which mean something else to the relay.
             LOG.error("could not handle a message for {}", consumer, error);
             return refusal(500).body("see the log");
         }
@@ -90,7 +126,7 @@ public class Endpoint {
         }
         var claim = db.sql("SELECT acemq.idempotency_claim(?)").param(message.key()).query(String.class).single();
         if ("in_progress".equals(claim)) {
-            return refusal(409).header("Retry-After", "5").body("another request holds the key");
+            throw new Postponed("another request holds the key", Duration.ofSeconds(5));
         }
         if ("claimed".equals(claim)) {
             handle.accept(message);

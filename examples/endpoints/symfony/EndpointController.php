@@ -27,6 +27,7 @@ abstract class EndpointController
      *
      * @param array<string, mixed> $message
      * @throws Rejected to make the message a dead letter at once
+     * @throws Unavailable|Postponed to get it again later
      */
     abstract protected function handle(array $message): void;
 
@@ -36,6 +37,9 @@ abstract class EndpointController
             return $this->answer($consumer, $request);
         } catch (Rejected $error) {
             return self::refuse(422, $error->getMessage());
+        } catch (Unavailable | Postponed $error) {
+            $headers = ['Retry-After' => (string) max(1, ceil($error->seconds))];
+            return self::refuse($error instanceof Unavailable ? 503 : 409, $error->getMessage(), $headers);
         } catch (\Throwable $error) {
             // Symfony would answer some errors with 401, 404 or 422, which mean something else to the relay.
             $this->endpointLogger->error(
@@ -61,22 +65,22 @@ abstract class EndpointController
         if ($message['consumer'] !== $consumer) {
             return self::refuse(401, "this route is for the consumer $consumer");
         }
-        $claim = $this->db->transactional(fn () => $this->handleOnce($message));
-        return $claim === 'in_progress'
-            ? self::refuse(409, 'another request holds the key', ['Retry-After' => '5'])
-            : new Response(status: 204);
+        $this->db->transactional(fn () => $this->handleOnce($message));
+        return new Response(status: 204);
     }
 
     /** @param array<string, mixed> $message */
-    private function handleOnce(array $message): string
+    private function handleOnce(array $message): void
     {
         $claim = $this->db->fetchOne('SELECT acemq.idempotency_claim(?)', [$message['key']]);
+        if ($claim === 'in_progress') {
+            throw new Postponed('another request holds the key', seconds: 5);
+        }
         if ($claim === 'claimed') {
             $this->handle($message);
             // This fails if the handler has swallowed an error, after which a commit would silently roll back.
             $this->db->executeQuery('SELECT acemq.idempotency_confirm(?)', [$message['key']]);
         }
-        return $claim;
     }
 
     /**
