@@ -52,6 +52,7 @@ class Provider(http.server.HTTPServer):
         self.keys = set()
         self.fails_after_charging = False
         self.refusals = {}  # by customer: an iterator of statuses, which are answered without a charge
+        self.retry_after = None  # the header of every answer
         self.success_body = b'{"paid": true}'
         self.is_available = lambda: True  # asked during each call, which it may also delay
 
@@ -67,7 +68,7 @@ class Provider(http.server.HTTPServer):
         """Returns the HTTP status."""
         self.calls.append(customer)
         if not self.is_available():
-            return 503
+            return 500
         if status := next(self.refusals.get(customer, iter(())), None):
             return status
         if cents > CREDIT_LIMIT:
@@ -75,7 +76,7 @@ class Provider(http.server.HTTPServer):
         if key is None or key not in self.keys:
             self.keys.add(key)
             self.charges.append((customer, cents))
-        return 503 if self.fails_after_charging else 201
+        return 500 if self.fails_after_charging else 201
 
 
 class ChargeRequest(http.server.BaseHTTPRequestHandler):
@@ -85,6 +86,8 @@ class ChargeRequest(http.server.BaseHTTPRequestHandler):
         answer = self.server.success_body if status == 201 else b""
         self.send_response(status)
         self.send_header("Content-Length", str(len(answer)))
+        if self.server.retry_after is not None:
+            self.send_header("Retry-After", self.server.retry_after)
         self.end_headers()
         with contextlib.suppress(ConnectionError):  # Tests kill the worker during its call.
             self.wfile.write(answer)

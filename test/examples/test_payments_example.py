@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import email.utils
 import itertools
 import json
 import re
@@ -212,6 +213,41 @@ def test_an_outage_of_the_provider_strands_no_order(service, speed, outage_secon
     order = service.order("acme")
     await_end(service, order)
     assert_each_was_charged_once(service)
+
+
+@pytest.mark.long_only
+def test_a_providers_429_or_503_costs_no_attempt_and_its_delay_is_kept(service):
+    provider, times = service.provider, []
+    provider.is_available = lambda: times.append(time.time()) or True
+    service.retry(max_attempts=1)
+    service.start("worker")
+
+    def charge_after(status, retry_after):
+        customer = f"customer-{len(times)}"
+        provider.refusals[customer], provider.retry_after = iter([status]), retry_after
+        await_end(service, service.order(customer))
+        assert service.dead_letters() == [], (status, retry_after)
+
+    for status, retry_after, seconds in (429, None, 1), (503, None, 1), (503, "soon", 1), (429, "3", 3):
+        charge_after(status, retry_after)
+        assert times[-1] - times[-2] >= seconds
+    date = int(time.time()) + 5
+    charge_after(503, email.utils.formatdate(date, usegmt=True))
+    assert times[-1] >= date
+    assert_each_was_charged_once(service)
+
+
+@pytest.mark.long_only
+def test_a_charge_is_not_put_off_until_the_provider_has_forgotten_its_key(service):
+    """A call that gets 503 may have charged."""
+    order = service.order("acme")
+    service.vhost.get("charges", 60)
+    service.provider.refusals["acme"] = itertools.repeat(503)
+    first_seen = int((time.time() - 21 * 3600) * 1000)
+    publish(service.db, order, "charges", headers={"x-acemq-version": 1, "x-acemq-first-seen": first_seen})
+    service.start("worker")
+    service.await_dead_letters(1)
+    assert (service.provider.calls, service.status(order)) == (["acme"], "charging")
 
 
 @pytest.mark.long_only
@@ -495,7 +531,7 @@ def test_only_an_order_whose_charge_has_not_begun_expires(service):
     service.await_status(service.order("poor", CREDIT_LIMIT + 1), "declined")
     service.provider.fails_after_charging = True
     in_doubt = service.order("in-doubt")
-    assert "answered 503" in service.await_dead_letters(1)[0]
+    assert "answered 500" in service.await_dead_letters(1)[0]
     db.sql("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")
     db.sql("UPDATE orders SET expires_at = now() WHERE id = %(id)s", in_doubt)
     db.sql("SELECT acemq.outbox_add('orders', 'order.overdue', %s::jsonb)", (json.dumps(in_doubt),))

@@ -5,6 +5,7 @@ import { Webhook } from "standardwebhooks";
 import { requireWritable } from "./database.js";
 import { describe, logError } from "./log.js";
 import { InvalidPayload, type Message } from "./payload.js";
+import { Unavailable } from "./provider.js";
 import type { Route } from "./server.js";
 import { setting } from "./settings.js";
 
@@ -31,6 +32,10 @@ export function endpoint(
       return [409, "another call holds the key", { "Retry-After": "1" }];
     } catch (error) {
       logError(`${message.key}: attempt ${message.attempt}`, error);
+      // The message loses no attempt, and the relay slows down.
+      if (error instanceof Unavailable) {
+        return [error.status, error.message, { "Retry-After": String(error.seconds) }];
+      }
       // 422 makes a dead letter at once. The text becomes its error.
       return [error instanceof InvalidPayload ? 422 : 500, describe(error)];
     }

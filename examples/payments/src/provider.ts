@@ -11,10 +11,31 @@ export const providerTimeoutMs = integerSetting("PROVIDER_TIMEOUT_MS", 10_000);
 // result open, as 408 and 409 do.
 const PERMANENT = [400, 404, 405, 406, 410, 411, 413, 414, 415, 422, 431, 451];
 
+// With the consumer's give_up_after, this keeps all calls for an order within a day.
+const MAX_WAIT_SECONDS = 3600;
+
 /** This call has charged nothing, and another would be refused too. */
 export class Refusal extends Error {}
 
-/** After any other error, the customer may or may not have been charged. */
+/** The provider is busy or down, and asks for another call after this delay. */
+export class Unavailable extends Error {
+  constructor(
+    reason: string,
+    readonly status: 429 | 503,
+    readonly seconds: number,
+  ) {
+    super(reason);
+  }
+}
+
+/** Retry-After can be a number of seconds, a date, or missing. */
+function secondsToWait(response: Response): number {
+  const header = response.headers.get("Retry-After") ?? "";
+  const seconds = /^\d+$/.test(header) ? Number(header) : (Date.parse(header) - Date.now()) / 1000;
+  return seconds > 0 ? Math.min(Math.ceil(seconds), MAX_WAIT_SECONDS) : 1;
+}
+
+/** After any other error than a Refusal, the customer may or may not have been charged. */
 export async function requestCharge(key: string, order: Order): Promise<"paid" | "declined"> {
   const response = await fetch(url, {
     method: "POST",
@@ -28,5 +49,8 @@ export async function requestCharge(key: string, order: Order): Promise<"paid" |
   if (response.ok && (JSON.parse(text) as { paid?: unknown }).paid === true) return "paid";
   if (response.status === 402) return "declined";
   const answer = `the provider answered ${response.status}: ${text}`;
+  if (response.status === 429 || response.status === 503) {
+    throw new Unavailable(answer, response.status, secondsToWait(response));
+  }
   throw PERMANENT.includes(response.status) ? new Refusal(answer) : new Error(answer);
 }

@@ -13,9 +13,10 @@ const definitions = sql`
 
   SELECT acemq.declare_queue('charges');
   SELECT acemq.bind('charges', 'orders', 'order.placed');
-  -- The key is "charge:" and the order's id.
+  -- The key is "charge:" and the order's id. A provider's 429 or 503 costs no attempt, so
+  -- give_up_after must end the calls before the provider forgets that key.
   SELECT acemq.consumer_define('charges', 'charges', 'acemq.endpoint', '{
-    "concurrency": 10, "max_attempts": 25, "retry_delay_max": "30 s",
+    "concurrency": 10, "max_attempts": 25, "retry_delay_max": "30 s", "give_up_after": "20 h",
     "idempotency_scope": "charge", "idempotency_key": "payload:id"}');
 
   SELECT acemq.declare_queue('expiries');
