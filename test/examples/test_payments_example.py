@@ -196,7 +196,6 @@ def test_recording_fails_after_the_charge_and_the_message_is_repeated(service):
 @pytest.mark.parametrize("speed, outage_seconds", [
     pytest.param(250, 1.2, id="five minutes, 250 times as fast"),
     pytest.param(1, 45, id="45 seconds", marks=pytest.mark.long_only)])
-@pytest.mark.starts_first
 def test_an_outage_of_the_provider_strands_no_order(service, speed, outage_seconds):
     times = []
 
