@@ -21,13 +21,8 @@ void
 our_table_missing(const char *name)
 {
 	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE), errmsg("table \"%s.%s\" does not exist", ACEMQ_SCHEMA, name),
-	                errhint("Create the extension in this database: CREATE EXTENSION %s.", ACEMQ_EXTENSION)));
-}
-
-bool
-our_table_exists(const char *name)
-{
-	return OidIsValid(get_relname_relid(name, get_namespace_oid(ACEMQ_SCHEMA, true)));
+	                errhint("Run CREATE EXTENSION %s in this database, or after an upgrade ALTER EXTENSION %s UPDATE.",
+	                        ACEMQ_EXTENSION, ACEMQ_EXTENSION)));
 }
 
 Oid

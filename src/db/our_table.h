@@ -13,7 +13,6 @@
 #include "storage/lockdefs.h"
 #include "utils/rel.h"
 
-extern bool our_table_exists(const char *name);
 /* Error if there is no such table. */
 extern Oid our_table_id(const char *name);
 /* Locked to the end of the transaction, and the one that has the name now. */

@@ -77,10 +77,7 @@ refresh_cache(void)
 		cache.context = AllocSetContextCreate(CacheMemoryContext, "acemq oldest readers", ALLOCSET_SMALL_SIZES);
 	cache.count = 0;
 	MemoryContextReset(cache.context);
-
-	/* The table is missing until the extension has been updated. */
-	if (our_table_exists("validator_detail"))
-		read_entries();
+	read_entries();
 	cache.changes_seen = changes;
 }
 

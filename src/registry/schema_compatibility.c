@@ -57,7 +57,6 @@ acemq_schema_level(PG_FUNCTION_ARGS)
 	return level_of(PG_GETARG_DATUM(0));
 }
 
-/* A subject without a level needs no SQL function, so it takes versions before the extension is updated. */
 void
 schema_require_level(const SchemaEntry *entry, int32 version)
 {

@@ -279,15 +279,13 @@ register_new(const SchemaEntry *entry, int32 version)
 	return row;
 }
 
-/* Have messages checked against this row, if it is a JSON schema.  Before the update, nothing is checked. */
+/* Have messages checked against this row, if it is a JSON schema. */
 static Datum
 enforced(Datum row)
 {
 	Oid types[] = {HeapTupleHeaderGetTypeId(DatumGetHeapTupleHeader(row)), BOOLOID};
 
-	if (our_table_exists("schema_validator"))
-		OidFunctionCall2Coll(our_function_id("_schema_enforce", 2, types), DEFAULT_COLLATION_OID, row,
-		                     BoolGetDatum(false));
+	OidFunctionCall2Coll(our_function_id("_schema_enforce", 2, types), DEFAULT_COLLATION_OID, row, BoolGetDatum(false));
 	return row;
 }
 

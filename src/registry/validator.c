@@ -19,11 +19,9 @@
 #include "catalog/pg_type.h"
 #include "executor/executor.h"
 #include "mb/pg_wchar.h"
-#include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/hsearch.h"
 #include "utils/inval.h"
-#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
@@ -110,12 +108,7 @@ validator_any(void)
 {
 	AcceptInvalidationMessages();
 	if (cache.changes_seen != cache.changes)
-	{
-		/* The table is missing until the extension has been updated. */
-		if (!our_table_exists(VALIDATOR_TABLE))
-			return false;
 		load_subjects();
-	}
 	return hash_get_num_entries(cache.subjects) > 0;
 }
 
@@ -147,8 +140,7 @@ path_of(const char *name, int32 version)
 	for (int i = 0; subject != NULL && i < list_length(subject->versions); i++)
 		if (list_nth_int(subject->versions, i) == version)
 			return list_nth(subject->paths, i);
-	/* The details are missing until the extension has been updated.  SQL then checks each payload. */
-	if (subject == NULL || !our_table_exists(DETAIL_TABLE) ||
+	if (subject == NULL ||
 	    (found = read_column(&select, (Datum[]){CStringGetTextDatum(name), Int32GetDatum(version)})) == NIL)
 		return NULL;
 	caller = MemoryContextSwitchTo(cache.context);
@@ -196,26 +188,25 @@ validator_accepts(const char *subject, int32 version, WireBytes json, Jsonb *pay
 	return accepted;
 }
 
-/* Until the extension has been updated, the SQL function returns an array in place of an acemq._refusal. */
-static Refusal
-refusal_from(Datum result, Oid type)
+/* An attribute of an acemq._refusal, or NULL. */
+static char *
+refusal_field(Datum refusal, AttrNumber number)
 {
-	Datum fields[3];
-	Datum *texts = fields;
-	int count = lengthof(fields);
 	bool isnull;
-	const char *state;
+	Datum value = GetAttributeByNum(DatumGetHeapTupleHeader(refusal), number, &isnull);
 
-	if (type == TEXTARRAYOID)
-		deconstruct_array(DatumGetArrayTypeP(result), TEXTOID, -1, false, TYPALIGN_INT, &texts, NULL, &count);
-	else
-		for (int i = 0; i < count; i++)
-			fields[i] = GetAttributeByNum(DatumGetHeapTupleHeader(result), (AttrNumber) (i + 1), &isnull);
-	if (count == 0 || DatumGetPointer(texts[0]) == NULL)
+	return isnull ? NULL : TextDatumGetCString(value);
+}
+
+static Refusal
+refusal_from(Datum result)
+{
+	const char *state = refusal_field(result, 1);
+
+	if (state == NULL)
 		return (Refusal){0};
-	state = TextDatumGetCString(texts[0]);
-	return (Refusal){MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4]), TextDatumGetCString(texts[1]),
-	                 TextDatumGetCString(texts[2])};
+	return (Refusal){MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4]), refusal_field(result, 2),
+	                 refusal_field(result, 3)};
 }
 
 Refusal
@@ -233,5 +224,5 @@ validator_ask(const char *name, int nargs, const Oid *types, const NullableDatum
 	PushActiveSnapshot(GetLatestSnapshot());
 	result = FunctionCallInvoke(call);
 	PopActiveSnapshot();
-	return call->isnull ? (Refusal){0} : refusal_from(result, get_func_rettype(function));
+	return call->isnull ? (Refusal){0} : refusal_from(result);
 }

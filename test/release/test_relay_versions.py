@@ -15,7 +15,7 @@ from cluster import bin_dir, fetch
 from consuming import await_consumer, handler, publish_numbers
 from history import PREVIOUS, TOP, plain_script, source_of, this_version
 from managed import OPERATOR, OWNER, Relay, create_roles, plain_database, script
-from upgrades import RELEASES, long_only, offer
+from upgrades import RELEASES, filling, long_only, offer
 
 ADD = "SELECT count(acemq.outbox_add('', 'q', n::text, ordering_key => 'a')) FROM generate_series(%s, %s) n"
 NUMBER = re.search(r'OLDEST_SCHEMA "(.*)"', (TOP / "managed/base/runtime.h").read_text())[1]
@@ -66,7 +66,8 @@ def db(both_installs, bare_cluster, broker, release):
 @pytest.mark.long_only
 @pytest.mark.parametrize("release", [PREVIOUS, "1.1.1", "0.8.0"])
 def test_a_new_relay_waits_for_the_upgrade(db, release):
-    db.sql(ADD, (1, 3))
+    with filling(db):
+        db.sql(ADD, (1, 3))
     with Relay(db, db.vhost) as relay:
         relay.await_log(db.command)
         assert f"acemq-relay {this_version()} does not fit schema version {release}" in relay.logged()
@@ -184,7 +185,8 @@ def test_an_upgrade_under_traffic_costs_a_consumer_no_attempt(db, old_program, n
 @pytest.mark.parametrize("release", ["0.3.0", "0.8.0", "1.1.1"])
 def test_a_relay_that_is_too_old_stops_sending_and_loses_nothing(db, old_program):
     with Relay(db, db.vhost, "--lease=2s", executable=old_program) as relay:
-        db.sql(ADD, (1, 500))
+        with filling(db):
+            db.sql(ADD, (1, 500))
         await_until(lambda: db.vhost.count("q"), 60)
         db.upgrade()
         relay.await_log(TOO_OLD)

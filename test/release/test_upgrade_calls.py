@@ -265,6 +265,19 @@ def test_adding_before_the_update(server, broker):
         assert list(received(vhost, 2)) == ["before", "after"]
 
 
+@pytest.mark.long_only
+@pytest.mark.extension_only("only the extension has a library")
+def test_adding_under_an_older_release_asks_for_the_update(server, own_cluster):
+    offer(server, "1.5.0")
+    add = "SELECT acemq.outbox_add('orders', 'k', '1', message_id => 'a')"
+    with own_cluster.database("shop", extensions=["acemq VERSION '1.5.0'"]) as db:
+        session = db.connect(autocommit=True)
+        with pytest.raises(psycopg2.errors.UndefinedTable, match="ALTER EXTENSION acemq UPDATE"):
+            fetch(session, add)
+        db.sql("ALTER EXTENSION acemq UPDATE")
+        assert fetch(session, add) == [("a",)]
+
+
 @pytest.mark.plain_only("it runs the plain script")
 def test_the_plain_install(own_cluster):
     with plain_database(own_cluster, "shop", install=False) as db:

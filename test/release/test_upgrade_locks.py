@@ -17,6 +17,8 @@ from upgrades import INSTALLS, RELEASES, long_only, upgrading
 
 # What an application's transaction does before and after it spends time on work of its own.
 STATEMENTS = {"add": "SELECT acemq.outbox_add('e', 'k', '1')", "view": "TABLE acemq.outbox_pending",
+              # The lock of "add", for the extension's releases under which today's library adds no message.
+              "insert": "INSERT INTO acemq.outbox (exchange, routing_key, body) VALUES ('e', 'k', '1')",
               "runs": "TABLE acemq.saga_run", "letters": "TABLE acemq.dead_letter"}
 
 
@@ -135,7 +137,7 @@ def busy(db, transactions, seconds):
 @pytest.mark.long_only
 @pytest.mark.parametrize("install, release, transactions, seconds", [
     long_only("plain", "0.5.0", [("add", "add")] * 2, 1),
-    long_only("extension", "0.5.0", [("runs", "add"), ("letters", "add")], 1),
+    long_only("extension", "0.5.0", [("runs", "insert"), ("letters", "insert")], 1),
     ("plain", PREVIOUS, [("view", "add")] * 2, 1),
     long_only("extension", PREVIOUS, [("view", "add")] * 2, 1),
     long_only("plain", "0.5.0", [("add", "add")], 5),
@@ -166,7 +168,7 @@ def test_it_does_not_wait_for_producers(own_cluster, install, release, work):
 @pytest.mark.extension_only("the plain outbox gets no index in 1.1.0")
 def test_producers_go_on_while_the_update_waits_to_build_an_index(own_cluster):
     with upgrading(own_cluster, "extension", "1.0.0") as (db, connection, statement):
-        with busy(db, [("add", "add")] * 2, 0.2):
+        with busy(db, [("insert", "insert")] * 2, 0.2):
             fetch(connection, "SET lock_timeout = '60 s';" + statement)
         assert db.value("SELECT to_regclass('acemq.outbox_inserted_id')")
 

@@ -6,7 +6,7 @@ import pytest
 
 from cluster import fetch
 from history import TOP
-from upgrades import upgrading
+from upgrades import filling, upgrading
 
 pytestmark = pytest.mark.both_installs
 
@@ -42,7 +42,8 @@ def test_the_query_finds_what_is_affected(own_cluster, install):
                 ("outbox_trigger", "public_rows"), ("ordered consumer", "gaps"), ("JSON schema", "paid"),
                 *(("second handler or nested scope", name) for name in ("first", "second", "order:paid"))}
     with upgrading(own_cluster, install, "1.5.0") as (db, session, _):
-        fetch(session, DEFINITIONS)
+        with filling(db):
+            fetch(session, DEFINITIONS)
         if install == "extension":
             fetch(session, """SELECT acemq.consumer_define('reader', 's', 'one', '{"stream_offset": "first"}')""")
             expected.add(("stream reader", "reader"))

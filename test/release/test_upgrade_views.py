@@ -13,7 +13,7 @@ from managed import OPERATOR, OWNER, Relay, plain_database, script
 from priced_view import (CHANGE_VIEW, CONSUMER, DIFF, ORDERS, REFRESH, ROWS, TABLES, await_exact_copy, define,
                          without_triggers)
 from upgraded import as_role, connect_to
-from upgrades import offer, upgrading
+from upgrades import filling, offer, upgrading
 
 RELEASE = "1.4.0"
 WAITING = "SELECT convert_from(body, 'UTF8')::jsonb FROM acemq.outbox ORDER BY id"
@@ -70,7 +70,8 @@ def shop(request, own_cluster, install, tmp_path):
     def make(*roles):
         db, _, _ = stack.enter_context(upgrading(own_cluster, install, RELEASE))
         db.sql("SELECT acemq.relay_resume()")
-        publish(db, *roles)
+        with filling(db):
+            publish(db, *roles)
         if request.param == "upgraded":
             upgrade(db, install)
             return db
@@ -164,18 +165,20 @@ def test_the_ids_of_a_large_parent_wait_in_the_queue(own_cluster, install, broke
             connect_to(broker, db)
         db.vhost.declare("copy", exchange="x")
         collector = stack.enter_context(db.vhost.collect("copy"))
-        db.sql(TABLES + ORDERS.format(1, ROWS) + "INSERT INTO rates VALUES (2, 1); INSERT INTO orders VALUES (0, 2, 1);"
-               + define(OPERATOR) + f"SELECT acemq.consumer_pause('{CONSUMER}')")
-        db.sql("SELECT acemq.state_add('x', 'order', 'priced', id) FROM orders WHERE id < 10")
-        queue = db.value("SELECT queue FROM acemq.consumer")
+        with filling(db):
+            db.sql(TABLES + ORDERS.format(1, ROWS)
+                   + "INSERT INTO rates VALUES (2, 1); INSERT INTO orders VALUES (0, 2, 1);"
+                   + define(OPERATOR) + f"SELECT acemq.consumer_pause('{CONSUMER}')")
+            db.sql("SELECT acemq.state_add('x', 'order', 'priced', id) FROM orders WHERE id < 10")
+            queue = db.value("SELECT queue FROM acemq.consumer")
 
-        # The release's own handler turns the parent's key into ids.
-        db.sql("""UPDATE rates SET rate = 2 WHERE id = 1;
-                  WITH key AS (DELETE FROM acemq.outbox WHERE routing_key = %(queue)s RETURNING body)
-                  SELECT acemq._state_handle(array_agg(
-                      acemq.make_message(convert_from(body, 'UTF8')::jsonb, queue => %(queue)s))) FROM key""",
-               {"queue": queue})
-        db.sql("DELETE FROM orders WHERE id = 1; UPDATE rates SET rate = 3 WHERE id = 2;" + ORDERS.format(-1, -1))
+            # The release's own handler turns the parent's key into ids.
+            db.sql("""UPDATE rates SET rate = 2 WHERE id = 1;
+                      WITH key AS (DELETE FROM acemq.outbox WHERE routing_key = %(queue)s RETURNING body)
+                      SELECT acemq._state_handle(array_agg(
+                          acemq.make_message(convert_from(body, 'UTF8')::jsonb, queue => %(queue)s))) FROM key""",
+                   {"queue": queue})
+            db.sql("DELETE FROM orders WHERE id = 1; UPDATE rates SET rate = 3 WHERE id = 2;" + ORDERS.format(-1, -1))
         upgrade(db, install)  # this version's library and program send nothing before it
         await_empty_outbox(db)
         await_until(lambda: db.vhost.count(queue) == ROWS + 3)

@@ -55,5 +55,20 @@ def upgrading(cluster, install, release):
             yield db, db.connect(True, user=OWNER), script()
 
 
+@contextlib.contextmanager
+def filling(db):
+    """Lets today's library add messages and schemas to a release before 2.0.0, as that release's own library did.
+
+    It gets empty stand-ins for what it looks up.  They must be gone before the upgrade, which creates the real ones.
+    """
+    if db.value("SELECT to_regclass('acemq.schema_validator')"):
+        yield
+        return
+    db.sql("""CREATE TABLE acemq.schema_validator (subject text);
+              CREATE FUNCTION acemq._schema_enforce(acemq.schema_registry, boolean) RETURNS integer RETURN 0""")
+    yield
+    db.sql("DROP TABLE acemq.schema_validator; DROP FUNCTION acemq._schema_enforce")
+
+
 def long_only(*values):
     return pytest.param(*values, marks=pytest.mark.long_only)
