@@ -25,6 +25,8 @@
 /* The cause and the reason of a dead letter. */
 #define ERROR_TEXT_UNUSABLE "could not be handled"
 #define ERROR_TEXT_EXPIRED  "it has expired"
+#define ERROR_TEXT_DISCARDED "a message with its idempotency key was discarded"
+#define ERROR_TEXT_UNKNOWN_VERSION "has no JSON schema of version"
 
 /* Why a stream reader has lost its position. */
 #define ERROR_TEXT_STREAM_DISCARDED "the stream has discarded unread messages"

@@ -115,10 +115,15 @@ BEGIN
          'With mode => ''step'', use slip, or route together with a pipeline.'),
         ('dead_letters', c.dead_letters, c.dead_letters IN ('queue', 'table'), 'Use queue or table.'),
         ('on_error', c.on_error, c.mode <> 'saga' OR c.on_error IS NULL, 'A saga compensates when a step fails.'),
-        ('on_error', c.on_error, is_stream OR coalesce(c.on_error, 'stop') IN ('stop', 'dead_letter'),
-         'Use stop or dead_letter.  Only a stream reader can skip.'),
+        ('on_error', c.on_error, is_stream OR coalesce(c.on_error, 'stop') IN ('hold', 'stop', 'dead_letter'),
+         'Use hold, stop or dead_letter.  Only a stream reader can skip.'),
         ('on_error', c.on_error, NOT is_stream OR c.on_error IN ('stop', 'skip', 'dead_letter'),
          'Use stop, skip or dead_letter.'),
+        ('on_error', c.on_error, c.on_error IS DISTINCT FROM 'hold' OR c.mode <> 'serve',
+         'A responder tells its caller of a failure.  Use dead_letter or stop.'),
+        ('on_error', c.on_error,
+         c.on_error IS DISTINCT FROM 'hold' OR c.ordered_by IS NOT NULL AND c.dead_letters = 'table',
+         'It needs ordered_by and "dead_letters": "table".'),
         ('stop_after', c.stop_after::text, c.stop_after >= 1, 'Use 1 or more.'),
         ('stop_after', c.stop_after::text, c.stop_after = 1 OR c.on_error = 'stop', 'It needs "on_error": "stop".'),
         ('concurrency', c.concurrency::text, NOT is_stream OR c.concurrency = 1,
@@ -139,14 +144,14 @@ DECLARE
     wait float8 := greatest(extract(epoch FROM c.retry_delay), 0.001);
     total float8 := 0;
 BEGIN
-    IF c.ordered_by IS NULL AND c.stream_offset IS NULL THEN
+    IF c.stream_offset IS NULL AND c.mode <> 'saga' THEN
         RETURN;
     END IF;
     FOR attempt IN 2 .. c.max_attempts LOOP
         total := total + wait;
         IF total > 600 THEN
             RAISE invalid_parameter_value USING MESSAGE = 'retry delays add up to more than 10 minutes',
-                DETAIL = 'An ordered consumer or stream reader holds the message unacknowledged while it waits.',
+                DETAIL = 'A stream reader or saga holds the message unacknowledged while it waits.',
                 HINT = format('Lower max_attempts to %s, or shorten retry_delay or retry_delay_max.', attempt - 1);
         END IF;
         wait := greatest(least(wait * c.retry_backoff, extract(epoch FROM c.retry_delay_max)), wait);

@@ -72,6 +72,23 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_with_options IS 'internal: a consumer with these options, as they are stored';
 
+-- For a consumer that gets ordered_by, or is asked to hold.  `options` are those that the caller has given.
+-- With "dead_letters": "queue" or a stop_after it stops instead, as _consumer_checked() decides.
+CREATE OR REPLACE FUNCTION acemq._consumer_with_hold(c acemq.consumer, options jsonb) RETURNS acemq.consumer
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF c.ordered_by IS NOT NULL AND c.mode IN ('handle', 'step')
+       AND coalesce(lower(options ->> 'dead_letters' COLLATE "C"), 'table') = 'table'
+       AND (c.on_error = 'hold' OR c.on_error IS NULL AND options ->> 'stop_after' IS NULL) THEN
+        c.on_error := 'hold';
+        c.dead_letters := 'table';
+    END IF;
+    RETURN c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_with_hold IS 'internal: a consumer with what ordered_by implies';
+
 CREATE OR REPLACE FUNCTION acemq._consumer_new(caller name, name text, queue text, handler regproc, options jsonb)
 RETURNS acemq.consumer
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -90,7 +107,8 @@ BEGIN
     IF stream_offset IS NOT NULL THEN
         c.stream_offset := acemq._stream_offset(stream_offset);
     END IF;
-    c := acemq._consumer_checked(caller, acemq._consumer_with_options(c, options - 'stream_offset'), handler);
+    c := acemq._consumer_with_hold(acemq._consumer_with_options(c, options - 'stream_offset'), options);
+    c := acemq._consumer_checked(caller, c, handler);
 
     -- Read as a queue, a stream would keep no position and grow by every retry.
     PERFORM acemq._consumer_require(coalesce(is_stream = (stream_offset IS NOT NULL), true), 'stream_offset', stream_offset,
@@ -216,7 +234,8 @@ BEGIN
     -- The same definition again changes nothing, so that a migration can be rerun.
     existing.dead_letters := c.dead_letters;  -- only consumer_define() has these options
     existing.stop_after := c.stop_after;
-    IF existing.on_error IS NULL AND c.ordered_by IS NOT NULL AND options ->> 'on_error' IS NULL THEN
+    IF (existing.on_error IS NULL OR existing.on_error = 'stop' AND c.on_error = 'hold')
+       AND c.ordered_by IS NOT NULL AND options ->> 'on_error' IS NULL THEN
         existing.on_error := c.on_error;  -- it was stored with an earlier default
     ELSIF existing.idempotency_key = 'none' AND c.stream_offset IS NOT NULL AND options ->> 'idempotency_key' IS NULL THEN
         existing.idempotency_key := c.idempotency_key;  -- likewise
@@ -254,6 +273,12 @@ BEGIN
     -- The size of an array does not make calls share a transaction.  A default prefetch follows the size.
     IF NOT acemq._takes_array(handler) THEN
         c.batch_size := NULL;
+    END IF;
+    IF stored.ordered_by IS NULL OR c.on_error = 'hold' THEN
+        c := acemq._consumer_with_hold(c, options);
+    END IF;
+    IF c.on_error = 'hold' AND c.ordered_by IS NULL AND options ->> 'on_error' IS NULL THEN
+        c.on_error := NULL;
     END IF;
     IF c.on_error <> 'stop' THEN
         c.stop_after := 1;

@@ -17,8 +17,8 @@ RETURNS boolean
 AS $$
 BEGIN
     UPDATE acemq.consumer c SET stopped = stop, drain_failures = NULL
-    WHERE c.id = $1 AND c.on_error = 'stop' AND c.stream_offset IS NULL AND c.stopped IS NULL
-      AND generation IN (0, c.xmin::text::bigint);
+    WHERE c.id = $1 AND c.on_error IN ('stop', 'hold') AND c.stream_offset IS NULL
+      AND c.stopped IS NULL AND generation IN (0, c.xmin::text::bigint);
     RETURN FOUND;
 END
 $$;

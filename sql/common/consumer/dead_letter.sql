@@ -53,9 +53,12 @@ COMMENT ON FUNCTION acemq._dead_letter_settle IS 'internal: deletes the dead let
 -- Its arguments `properties` and `body` are those of the copy that would have gone to the dead-letter or parked queue.
 -- The headers are edited here as acemq.replay() would edit them, so that a retry only has to add its time.
 -- `key` is the stored idempotency key, if the attempt came as far as that.  The caller has checked that it may write for the consumer.
+--
+-- `place` is from core/jobs/place.c.  It has the `ordering_key`.  For a dead letter that holds its key it also has the `lane`,
+-- the `lane_rule`, the time `received`, and the `id` of the held message that it replaces, if there is one.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_add(
     consumer uuid, kind text, m acemq.message, error text, error_code text, error_context text, properties bytea, body bytea,
-    key text = NULL)
+    key text = NULL, place jsonb = NULL)
 RETURNS boolean
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
@@ -67,14 +70,30 @@ DECLARE
     stamps constant bytea := acemq._amqp_header('x-acemq-attempt', 'I', int4send(1))
         || acemq._amqp_header('acemq-replayed-from', 'S', 'acemq.dead_letters')
         || acemq._amqp_header('acemq-replay-count', 'I', int4send(least(replays + 1, 2147483647)::integer));
-    claim constant text := CASE WHEN substr(body, 1, 3) = decode('ac0101', 'hex') THEN encode(substr(body, 4, 129), 'escape') END;
+    claim constant text := acemq._claim_of_body(body);
+    lane constant bigint := place -> 'lane';
+    former_id constant bigint := place -> 'id';
     claimed_body bytea;
     key_type text;
+    former_key text;
     c acemq.consumer;
 BEGIN
-    SELECT * INTO c FROM acemq.consumer t WHERE t.id = consumer AND t.dead_letters = 'table';
-    IF NOT FOUND THEN
-        RETURN false;
+    IF lane IS NOT NULL THEN
+        c := acemq._held_lock_consumer(consumer);
+    ELSE
+        SELECT * INTO c FROM acemq.consumer t WHERE t.id = consumer AND t.dead_letters = 'table';
+        IF NOT FOUND THEN
+            RETURN false;
+        END IF;
+    END IF;
+    -- This comes first, or the row would count as its own duplicate.  One that is gone has been discarded.
+    IF former_id IS NOT NULL THEN
+        DELETE FROM acemq.dead_letter d WHERE d.id = former_id AND (d.consumer_id = c.id AND d.lane IS NOT NULL) IS TRUE
+        RETURNING coalesce(key, d.key) INTO former_key;
+        IF NOT FOUND THEN
+            RETURN true;
+        END IF;
+        key := former_key;
     END IF;
     IF c.idempotency_key = 'id' THEN
         key := coalesce(key, acemq._scoped_key(c.idempotency_scope, m.id));
@@ -82,13 +101,15 @@ BEGIN
     END IF;
     IF key IS NOT NULL THEN
         IF acemq._dead_letter_hold_key(key) THEN
-            IF acemq._id_conflict(acemq._key_marks(ARRAY[key]) ->> key, key_type) IS NULL THEN
+            IF acemq._is_spent(acemq._key_marks(ARRAY[key]) ->> key, key_type, body) THEN
                 RETURN true;
             END IF;
         END IF;
-        -- Another body is another message, which may be the correction of the first.
-        IF EXISTS (SELECT FROM acemq.dead_letter d WHERE d.key = key
+        -- Another body is another message, which may be the correction of the first.  A row that keeps its place
+        -- and one that does not cannot stand in for each other.
+        IF former_id IS NULL AND EXISTS (SELECT FROM acemq.dead_letter d WHERE d.key = key
                    AND (d.consumer = c.name AND (d.consumer_id = c.id OR d.run_as = c.run_as)
+                        AND (d.lane IS NULL) = (lane IS NULL) AND (lane IS NULL OR d.consumer_id = c.id)
                         AND d.body = body AND (key_type IS NULL OR d.type = key_type)) IS TRUE) THEN
             RETURN true;
         END IF;
@@ -103,14 +124,19 @@ BEGIN
     properties := coalesce(acemq._amqp_edit_headers(properties, removed, stamps),
                            acemq._amqp_edit_headers(properties, removed, ''), properties);
     LOOP
-        INSERT INTO acemq.dead_letter (consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, attempts,
-                                       error, error_code, error_context, headers, payload, properties, body, key, claim, claimed_body)
-        VALUES (c.id, c.name, c.run_as, coalesce(m.queue, c.queue), kind, m.id, m.correlation_id, m.type, m.attempt,
-                error, error_code, error_context, coalesce(m.headers, '{}'), m.payload, properties, body, key, claim, claimed_body)
+        INSERT INTO acemq.dead_letter (id, consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, attempts,
+                                       error, error_code, error_context, headers, payload, properties, body, key, claim, claimed_body,
+                                       lane, lane_rule, ordering_key, received_at)
+        VALUES (coalesce(former_id, nextval('acemq.dead_letter_id_seq')),
+                c.id, c.name, c.run_as, coalesce(m.queue, c.queue), kind, m.id, m.correlation_id, m.type, m.attempt,
+                error, error_code, error_context, coalesce(m.headers, '{}'), m.payload, properties, body, key, claim, claimed_body,
+                lane, coalesce((place -> 'lane_rule')::integer, 0), place ->> 'ordering_key',
+                acemq._held_time((place -> 'received')::bigint))
         ON CONFLICT (id) DO NOTHING;
         IF FOUND THEN
             RETURN true;
-        ELSIF NOT EXISTS (SELECT FROM acemq.dead_letter d WHERE d.id = currval('acemq.dead_letter_id_seq')) THEN
+        ELSIF former_id IS NOT NULL
+              OR NOT EXISTS (SELECT FROM acemq.dead_letter d WHERE d.id = currval('acemq.dead_letter_id_seq')) THEN
             RAISE triggered_data_change_violation USING HINT = 'Change the trigger so that it returns the row.',
                 MESSAGE = 'a trigger on table acemq.dead_letter has kept a message from being added';
         END IF;

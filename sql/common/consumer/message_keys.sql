@@ -13,11 +13,25 @@ CREATE OR REPLACE FUNCTION acemq._type_mark(type text) RETURNS text LANGUAGE sql
 COMMENT ON FUNCTION acemq._type_mark IS 'internal: what a consumer stores in claimed_by of a new key';
 
 CREATE OR REPLACE FUNCTION acemq._id_conflict(mark text, type text) RETURNS text LANGUAGE sql STABLE
-    RETURN CASE WHEN starts_with(mark COLLATE "C", 'type:') AND mark COLLATE "C" <> acemq._type_mark(type)
+    RETURN CASE WHEN starts_with(mark COLLATE "C", 'discarded:') THEN acemq._error_text('discarded')
+                WHEN starts_with(mark COLLATE "C", 'type:') AND mark COLLATE "C" <> acemq._type_mark(type)
                 THEN 'its id is already used by a message of the type "' || substr(mark, 6)
                      || '", so give each event an id of its own' END;
 COMMENT ON FUNCTION acemq._id_conflict IS
     'internal: why a message is no duplicate of the confirmed key with this mark; null if it is one';
+
+-- A copy of a discarded message must not take effect after the messages that were behind it.  So the
+-- discard of a row with a lane confirms its key with this mark.  Consumers reject every message with
+-- that key.  An equal copy then adds no dead letter, and another body does.
+CREATE OR REPLACE FUNCTION acemq._discard_mark(body bytea) RETURNS text LANGUAGE sql IMMUTABLE
+    RETURN 'discarded:' || left(encode(sha256(body), 'hex'), 40);
+COMMENT ON FUNCTION acemq._discard_mark IS 'internal: what a discard stores in claimed_by';
+
+CREATE OR REPLACE FUNCTION acemq._is_spent(mark text, type text, body bytea) RETURNS boolean
+    LANGUAGE sql STABLE
+    RETURN acemq._id_conflict(mark, type) IS NULL OR mark COLLATE "C" = acemq._discard_mark(body);
+COMMENT ON FUNCTION acemq._is_spent IS
+    'internal: whether a message whose key is confirmed with this mark has been handled or discarded';
 
 -- The table may have been transferred together with the outbox.
 CREATE OR REPLACE FUNCTION acemq._key_marks(keys text[]) RETURNS jsonb

@@ -91,20 +91,25 @@ COMMENT ON FUNCTION acemq._leave_expired_key IS
 CREATE OR REPLACE FUNCTION acemq._consume_copy(
     id uuid, kind text, message_id text, properties bytea, body bytea, delay_us bigint, reply_to text,
     m acemq.message = NULL, payload bytea = NULL, error text = NULL, error_code text = NULL,
-    error_context text = NULL, key text = NULL)
+    error_context text = NULL, key text = NULL, place text = NULL)
 RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     c constant acemq.consumer := acemq._consumer_own(id);
+    has_lane constant boolean := jsonb_exists(place::jsonb, 'lane');
 BEGIN
     PERFORM acemq._consume_check_owner();
-    IF kind IN ('dead_lettered', 'parked') AND c.dead_letters = 'table' THEN
+    -- An open deploy may have locked the consumer's row.  The program cannot wait for that.
+    IF has_lane THEN
+        SET LOCAL lock_timeout = '100ms';
+    END IF;
+    IF kind IN ('dead_lettered', 'parked') AND (c.dead_letters = 'table' OR has_lane) THEN
         m.payload := (acemq._parse_payload(payload)).payload;
         key := acemq._scoped_key(c.idempotency_scope,
                                  coalesce(key, CASE c.idempotency_key WHEN 'id' THEN m.id END));
         IF acemq._dead_letter_add(id, kind, m, error, error_code, error_context, properties,
-                                  body, key)
+                                  body, key, place::jsonb)
         THEN
             PERFORM acemq._leave_expired_key(key);
             RETURN;

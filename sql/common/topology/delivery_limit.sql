@@ -13,7 +13,7 @@ BEGIN
         SELECT c.name, delivery_limit
         FROM acemq.consumer c JOIN acemq.declaration d ON d.kind = 'queue' AND d.name = c.queue,
              jsonb_extract_path(d.definition, 'arguments', 'x-delivery-limit') delivery_limit
-        WHERE c.queue = $1 AND c.ordered_by IS NOT NULL AND c.on_error = 'stop'
+        WHERE c.queue = $1 AND c.ordered_by IS NOT NULL AND c.on_error IN ('stop', 'hold')
           AND delivery_limit BETWEEN '0' AND '19'
     LOOP
         RAISE WARNING 'consumer "%" can lose its order, because queue "%" has a delivery limit of %',

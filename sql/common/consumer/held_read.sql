@@ -1,0 +1,164 @@
+-- Reading the rows of held keys, which held.sql explains.  core/host/held_store.h describes the result.
+--
+-- The time of a call depends on what it returns, and not on how many rows wait.  So each statement
+-- follows an index, and sorting is turned off.
+
+-- The rows of a consumer that was dropped are the front of its queue, so the next consumer of that
+-- queue gets them.
+CREATE OR REPLACE FUNCTION acemq._held_adopt(c acemq.consumer) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    owner uuid;
+BEGIN
+    SELECT consumer_id INTO owner FROM acemq.dead_letter
+    WHERE lane IS NOT NULL ORDER BY consumer_id, lane LIMIT 1;
+    WHILE owner IS NOT NULL LOOP
+        IF NOT EXISTS (SELECT FROM acemq.consumer WHERE id = owner) THEN
+            UPDATE acemq.dead_letter SET consumer_id = c.id, consumer = c.name, run_as = c.run_as
+            WHERE consumer_id = owner AND lane IS NOT NULL
+              AND (queue = ANY (c.moving_from || c.queue)) IS TRUE;
+        END IF;
+        SELECT consumer_id INTO owner FROM acemq.dead_letter
+        WHERE lane IS NOT NULL AND consumer_id > owner ORDER BY consumer_id, lane LIMIT 1;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._held_adopt IS
+    'internal: gives a consumer the rows that dropped consumers of its queue have left';
+
+-- Logical replication copies the rows, but not the sequence, and a low id would reorder a key.
+CREATE OR REPLACE FUNCTION acemq._held_advance_sequence() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    last_id constant bigint := (SELECT id FROM acemq.dead_letter ORDER BY id DESC LIMIT 1);
+BEGIN
+    IF last_id > (SELECT last_value - (NOT is_called)::integer FROM acemq.dead_letter_id_seq) THEN
+        PERFORM setval('acemq.dead_letter_id_seq', last_id);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._held_advance_sequence IS
+    'internal: makes sure that a new dead letter gets a higher id than all others';
+
+-- One stale row may belong before the rows of any lane, so all have to be sorted again.
+CREATE OR REPLACE FUNCTION acemq._held_forget_stale_lanes(consumer uuid, rule integer) RETURNS void
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM acemq.dead_letter
+               WHERE consumer_id = $1 AND lane IS NOT NULL AND lane_rule < rule)
+       OR EXISTS (SELECT FROM acemq.dead_letter
+                  WHERE consumer_id = $1 AND lane IS NOT NULL AND lane_rule > rule)
+    THEN
+        UPDATE acemq.dead_letter SET lane = -1, lane_rule = rule
+        WHERE consumer_id = $1 AND lane IS NOT NULL;
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._held_forget_stale_lanes IS
+    'internal: has the lanes of a consumer computed anew, if one was computed by another rule';
+
+CREATE OR REPLACE FUNCTION acemq._held_wait(kind text, due_at timestamptz) RETURNS bigint LANGUAGE sql
+    RETURN CASE WHEN kind COLLATE "C" <> 'held' THEN -2
+                ELSE greatest(ceil(extract(epoch FROM due_at - clock_timestamp()) * 1000000), 0) END;
+COMMENT ON FUNCTION acemq._held_wait IS
+    'internal: the microseconds until a row is due; -2 if it waits for a person';
+
+CREATE OR REPLACE FUNCTION acemq._held_lanes(consumer uuid, start bigint, most integer)
+    RETURNS TABLE (lane bigint, wait_us bigint) LANGUAGE plpgsql
+AS $$
+BEGIN
+    FOR turn IN 1 .. most LOOP
+        SELECT d.lane, acemq._held_wait(d.kind, d.due_at) INTO lane, wait_us FROM acemq.dead_letter d
+        WHERE d.consumer_id = $1 AND d.lane >= start ORDER BY d.consumer_id, d.lane, d.id LIMIT 1;
+        EXIT WHEN NOT FOUND;
+        RETURN NEXT;
+        EXIT WHEN lane = 9223372036854775807;
+        start := lane + 1;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._held_lanes IS
+    'internal: a page of the lanes in which a consumer has rows, with the wait for their first row';
+
+-- A request either lists lanes or fetches messages:
+--
+--   list       how many lanes are wanted, from the lane `start` on, or else from the beginning
+--   rule       with the first page of that, the lane_rule of an ordered consumer
+--   fetch      pairs of a lane and how many of its messages are wanted
+--   finished   as for _held_write()
+CREATE OR REPLACE FUNCTION acemq._held_read(consumer uuid, request jsonb)
+RETURNS TABLE (lane bigint, id bigint, wait_us bigint, retries bigint, received_at timestamptz,
+               expires_at timestamptz, exchange bytea, routing_key bytea, properties bytea, body bytea)
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
+    SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET jit = off
+    SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    room bigint := 4000000; -- in bytes
+    wanted integer;
+    candidate record;
+BEGIN
+    IF jsonb_exists(request, 'finished') THEN
+        PERFORM acemq._held_write($1, jsonb_build_object('finished', request -> 'finished'), NULL);
+    END IF;
+    IF jsonb_exists(request, 'list') THEN
+        IF NOT jsonb_exists(request, 'start') THEN
+            PERFORM acemq._held_adopt(c) FROM acemq.consumer c WHERE c.id = $1;
+            PERFORM acemq._held_advance_sequence();
+            PERFORM acemq._held_forget_stale_lanes($1, (request -> 'rule')::integer);
+        END IF;
+        FOR lane, wait_us IN
+            SELECT * FROM acemq._held_lanes(
+                $1, coalesce((request -> 'start')::bigint, -9223372036854775808),
+                (request -> 'list')::integer)
+        LOOP
+            RETURN NEXT;
+        END LOOP;
+    END IF;
+
+    FOR lane, wanted IN
+        SELECT (pair -> 0)::bigint, (pair -> 1)::integer FROM jsonb_array_elements(request -> 'fetch') pair
+    LOOP
+        wait_us := -1;
+        FOR candidate IN
+            SELECT d.id, acemq._held_wait(d.kind, d.due_at) AS wait_us, d.attempts, d.received_at,
+                   d.expires_at, d.exchange, d.routing_key, d.queue, d.properties, d.body
+            FROM acemq.dead_letter d WHERE d.consumer_id = $1 AND d.lane = _held_read.lane
+            ORDER BY d.consumer_id, d.lane, d.id LIMIT wanted + 1
+        LOOP
+            wait_us := candidate.wait_us;
+            -- A row whose key is not known is needed for sorting, even if it is not due.
+            EXIT WHEN wanted = 0 OR room < 0 OR wait_us <> 0 AND lane <> -1;
+            id := candidate.id;
+            retries := candidate.attempts;
+            received_at := candidate.received_at;
+            expires_at := candidate.expires_at;
+            exchange := coalesce(candidate.exchange, '');
+            routing_key := coalesce(candidate.routing_key, convert_to(candidate.queue, 'UTF8'));
+            properties := candidate.properties;
+            body := candidate.body;
+            RETURN NEXT;
+            wanted := wanted - 1;
+            room := room - octet_length(body) - octet_length(properties);
+            wait_us := -1;
+        END LOOP;
+        id := NULL;
+        properties := NULL;
+        body := NULL;
+        RETURN NEXT;
+    END LOOP;
+
+    -- A deploy may just have given the rows to a successor, and then their keys are not free.
+    IF jsonb_exists(request, 'fetch') AND NOT EXISTS (SELECT FROM acemq.consumer c WHERE c.id = $1) THEN
+        RAISE serialization_failure USING MESSAGE = 'the consumer has been dropped',
+            HINT = 'The view acemq.consumers lists the consumers.';
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._held_read IS 'internal: lists the held keys, or returns their next messages';
+
+CREATE OR REPLACE FUNCTION acemq._consume_held_read(consumer uuid, request text)
+RETURNS TABLE (lane bigint, id bigint, wait_us bigint, retries bigint, received_at timestamptz,
+               expires_at timestamptz, exchange bytea, routing_key bytea, properties bytea, body bytea)
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET lock_timeout = '100ms'
+AS $$
+BEGIN
+    PERFORM acemq._consume_check_owner();
+    RETURN QUERY SELECT * FROM acemq._held_read((acemq._consumer_own($1)).id, request::jsonb);
+END $$;
+COMMENT ON FUNCTION acemq._consume_held_read IS 'internal: _held_read() for a consumer of this login';
