@@ -35,6 +35,7 @@
 
 /* The rules for a key that is already stored are explained in sql/common/consumer/message_keys.sql. */
 #define MARK_PREFIX     "type:"
+#define DISCARD_PREFIX  "discarded:"
 #define MAX_MARKED_TYPE 59 /* characters, so that the mark fits claimed_by */
 
 /* scope:key, or the key alone for an empty scope. */
@@ -77,9 +78,11 @@ type_mark(const char *type)
 static const char *
 id_conflict(const text *stored_mark, const text *mark)
 {
-	const char *stored = stored_mark != NULL && mark != NULL ? text_to_cstring(stored_mark) : "";
+	const char *stored = stored_mark != NULL ? text_to_cstring(stored_mark) : "";
 
-	if (strncmp(stored, MARK_PREFIX, strlen(MARK_PREFIX)) != 0 || strcmp(stored, text_to_cstring(mark)) == 0)
+	if (strncmp(stored, DISCARD_PREFIX, strlen(DISCARD_PREFIX)) == 0)
+		return ERROR_TEXT_DISCARDED;
+	if (mark == NULL || strncmp(stored, MARK_PREFIX, strlen(MARK_PREFIX)) != 0 || strcmp(stored, text_to_cstring(mark)) == 0)
 		return NULL;
 	return psprintf("its id is already used by a message of the type \"%s\", so give each event an id of its own",
 	                stored + strlen(MARK_PREFIX));

@@ -39,8 +39,8 @@ static SavedPlan select_consumer = {
     " array_position('{handle,serve,step,saga}', mode) - 1::bigint, pipeline::text, slip_form::text,"
     MICROSECONDS("timeout") ", log::boolean, idempotency_key::text, idempotency_scope::text, max_attempts::bigint,"
     MICROSECONDS("retry_delay") ", retry_backoff::float8," MICROSECONDS("retry_delay_max") ","
-    MICROSECONDS("give_up_after") ", coalesce(ordered_by, stream_offset) IS NOT NULL, stream_offset IS NOT NULL,"
-    " coalesce(array_position('{stop,skip}', on_error), 0)::bigint,"
+    MICROSECONDS("give_up_after") ", stream_offset IS NOT NULL,"
+    " coalesce(array_position('{stop,skip,hold}', on_error), 0)::bigint,"
     " batch_size IS NOT NULL, greatest(batch_size::bigint, shared_calls::bigint, 1),"
     " dead_letters = 'table', stop_after::bigint, skips::jsonb,"
     " ordered_by::text, deploy::text, acemq._sure_versions(deploy::text COLLATE \"default\", id::uuid)"
@@ -88,7 +88,6 @@ read_row(void)
 	consumer->retry_backoff = DatumGetFloat8(spi_value(0, ++column, &isnull));
 	consumer->retry_delay_max = spi_int64(0, ++column);
 	consumer->give_up_after = spi_int64(0, ++column);
-	consumer->retry_in_place = spi_bool(0, ++column);
 	consumer->is_stream = spi_bool(0, ++column);
 	consumer->on_error = (OnError) spi_int64(0, ++column);
 	consumer->takes_array = spi_bool(0, ++column);

@@ -8,6 +8,7 @@
 
 #include "db/saved_plan.h"
 #include "db/store_table.h"
+#include "host/held_store.h"
 #include "message/content.h"
 
 #include "access/genam.h"
@@ -64,7 +65,7 @@ bytes_datum(WireBytes bytes)
 static bool
 insert_row(const Copy *letter)
 {
-	Oid types[] = {UUIDOID, TEXTOID, message_type(), TEXTOID, TEXTOID, TEXTOID, BYTEAOID, BYTEAOID, TEXTOID};
+	Oid types[] = {UUIDOID, TEXTOID, message_type(), TEXTOID, TEXTOID, TEXTOID, BYTEAOID, BYTEAOID, TEXTOID, TEXTOID};
 	Datum values[] = {UUIDPGetDatum(letter->consumer),
 	                  CStringGetTextDatum(letter->kind == COPY_PARKED ? "parked" : "dead_lettered"),
 	                  read_message(letter),
@@ -73,14 +74,15 @@ insert_row(const Copy *letter)
 	                  CStringGetTextDatum(letter->context != NULL ? letter->context : ""),
 	                  bytes_datum(letter->properties),
 	                  bytes_datum(letter->message->body),
-	                  letter->key != NULL ? PointerGetDatum(letter->key) : CStringGetTextDatum("")};
+	                  letter->key != NULL ? PointerGetDatum(letter->key) : CStringGetTextDatum(""),
+	                  CStringGetTextDatum(letter->place != NULL ? letter->place : "{}")};
 	AsOwner save;
 	bool added;
 
 	store_table_as_owner(&dead_letter_table, RowExclusiveLock, &save);
 	if (SPI_execute_with_args(
 	        "SELECT acemq._dead_letter_add($1, $2, $3, $4, nullif($5, '00000'), nullif($6, ''), $7, $8,"
-	        " nullif($9, ''))",
+	        " nullif($9, ''), $10::jsonb)",
 	        lengthof(types), types, values, NULL, false, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not store a dead letter");
 	added = spi_bool(0, 1);
@@ -94,9 +96,23 @@ dead_letter_add(const Copy *letter)
 	bool added;
 
 	SPI_connect();
-	added = uses_table(letter->consumer) && insert_row(letter);
+	added = (letter->holds_key || uses_table(letter->consumer)) && insert_row(letter);
 	SPI_finish();
 	return added;
+}
+
+void
+held_store_write(const pg_uuid_t *consumer, const char *request, WireBytes bytes)
+{
+	static SavedPlan statement = {"SELECT acemq._held_write($1, $2::jsonb, $3, '')", 3, {UUIDOID, TEXTOID, BYTEAOID}};
+	Datum values[] = {UUIDPGetDatum(consumer), CStringGetTextDatum(request), bytes_datum(bytes)};
+	AsOwner save;
+
+	SPI_connect();
+	store_table_as_owner(&dead_letter_table, RowExclusiveLock, &save);
+	(void) saved_plan_run(&statement, values, NULL);
+	as_owner_end(&save);
+	SPI_finish();
 }
 
 /*

@@ -9,6 +9,7 @@
 #include "host/consumer_store.h"
 
 #include "consumer/consumer_table.h"
+#include "host/held_store.h"
 #include "jobs/stream_position.h"
 #include "process/db.h"
 #include "process/durability.h"
@@ -16,6 +17,7 @@
 
 #include "catalog/pg_type.h"
 #include "storage/fd.h"
+#include "utils/builtins.h"
 #include "utils/wait_event.h"
 
 typedef struct Start
@@ -29,6 +31,14 @@ typedef struct PrefetchCall
 	Datum arguments[3];
 	int chosen;
 } PrefetchCall;
+
+typedef struct HeldCall
+{
+	const pg_uuid_t *consumer;
+	const char *request;
+	HeldRows *result;
+	MemoryContext memory; /* for the result */
+} HeldCall;
 
 StoreResult
 consumer_store_transact(void (*work)(void *), void *argument, const char *activity, const char **error)
@@ -77,6 +87,69 @@ consumer_store_prefetch(const ConsumerSpec *definition, int most_requeued, int *
 
 	*chosen = call.chosen;
 	return result;
+}
+
+/* A bigint or a timestamp; 0 for NULL. */
+static int64
+number_at(uint64 row, int column)
+{
+	bool isnull;
+	Datum value = spi_value(row, column, &isnull);
+
+	return isnull ? 0 : DatumGetInt64(value);
+}
+
+/* A copy of a bytea. */
+static WireBytes
+bytes_at(uint64 row, int column)
+{
+	bool isnull;
+	Datum value = spi_value(row, column, &isnull);
+	bytea *copy;
+
+	if (isnull)
+		return WIRE_ABSENT;
+	copy = DatumGetByteaPCopy(value);
+	return (WireBytes){VARDATA(copy), (int) (VARSIZE(copy) - VARHDRSZ)};
+}
+
+/* For db_run(). */
+static void
+read_held(void *arg)
+{
+	static SavedPlan select = {"SELECT * FROM acemq._held_read($1, $2::jsonb, '')", 2, {UUIDOID, TEXTOID}};
+	const HeldCall *call = arg;
+	Datum values[] = {PointerGetDatum(call->consumer), CStringGetTextDatum(call->request)};
+	HeldRows *result = call->result;
+	MemoryContext caller;
+	AsOwner save;
+
+	db_commit_may_be_lost();
+	consumer_table_as_owner(&save);
+	result->count = (int) saved_plan_run(&select, values, NULL);
+	caller = MemoryContextSwitchTo(call->memory);
+	result->rows = palloc(result->count * sizeof(HeldRow));
+	for (int i = 0; i < result->count; i++)
+		result->rows[i] = (HeldRow){.lane = (uint64) number_at(i, 1),
+		                            .id = number_at(i, 2),
+		                            .wait_us = number_at(i, 3),
+		                            .retries = (int32) number_at(i, 4),
+		                            .received_at = number_at(i, 5),
+		                            .expires_at = number_at(i, 6),
+		                            .exchange = bytes_at(i, 7),
+		                            .routing_key = bytes_at(i, 8),
+		                            .properties = bytes_at(i, 9),
+		                            .body = bytes_at(i, 10)};
+	MemoryContextSwitchTo(caller);
+	as_owner_end(&save);
+}
+
+StoreResult
+held_store_read(const pg_uuid_t *consumer, const char *request, HeldRows *result, const char **error)
+{
+	HeldCall call = {consumer, request, result, CurrentMemoryContext};
+
+	return consumer_store_transact(read_held, &call, "reading held messages", error);
 }
 
 XLogRecPtr

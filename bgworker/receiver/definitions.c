@@ -8,6 +8,7 @@
 #include "db/our_table.h"
 #include "db/saved_plan.h"
 #include "fence/fence.h"
+#include "jobs/place.h"
 #include "jobs/stream_position.h"
 #include "process/db.h"
 #include "queue_watch.h"
@@ -32,7 +33,7 @@ static SavedPlan select_consumers = {
     "  (SELECT max((step -> 'timeout_ms')::int8) FROM acemq.saga s, jsonb_array_elements(s.steps) step"
     "   WHERE c.mode = 'saga' AND c.name = 'saga:' || s.name" /* a local step has its own timeout */
     "   AND 'string' IN (jsonb_typeof(step -> 'action'), jsonb_typeof(step -> 'compensation'))))::int8,"
-    " c.moving_from[1] IS NOT NULL, (c.on_error = 'stop') IS TRUE"
+    " c.moving_from[1] IS NOT NULL, (c.on_error IN ('stop', 'hold')) IS TRUE, c.idempotency_key::text"
     " FROM acemq.consumer c CROSS JOIN COALESCE(c.moving_from[1]::text, c.queue::text) q (name)"
     " LEFT JOIN acemq.consumer_position p ON p.consumer = c.id"
     " LEFT JOIN pg_roles r ON r.rolname = c.run_as"
@@ -61,7 +62,8 @@ enum
 	COL_BATCH_SIZE,
 	COL_TIMEOUT,
 	COL_MOVING,
-	COL_STOPS
+	COL_STOPS,
+	COL_KEY
 };
 
 /* Not added with the consumer's row, because a restored dump brings its own. */
@@ -107,7 +109,14 @@ read_row(uint64 row, ConsumerSpec *definition)
 	definition->prefetch = (int) Min(spi_int64(row, COL_PREFETCH), PG_UINT16_MAX);
 	definition->batch_size = (int) spi_int64(row, COL_BATCH_SIZE);
 	definition->timeout_ms = spi_int64(row, COL_TIMEOUT);
-	definition->ordered_by = ordered_by != NULL ? selector_parse(ordered_by) : NULL;
+	if (ordered_by != NULL)
+	{
+		const char *key = spi_text(row, COL_KEY);
+
+		definition->ordered_by = selector_parse(ordered_by);
+		definition->key = key != NULL ? selector_parse(key) : NULL;
+		definition->lane_rule = place_rule("extension", ordered_by);
+	}
 	definition->is_stream = spi_bool(row, COL_IS_STREAM);
 	definition->keeps_order = definition->is_stream || definition->ordered_by != NULL;
 	definition->position.epoch = spi_int64(row, COL_EPOCH);

@@ -45,6 +45,8 @@ typedef struct Copy
 	const char *error;
 	int sqlerrcode;      /* 0: none */
 	const char *context; /* or NULL */
+	const char *place;   /* see place_of_dead_letter(); or NULL */
+	bool holds_key;      /* so it goes to the table, whatever the consumer's options have become */
 	bool suspect;        /* reading its body may end the process */
 } Copy;
 

@@ -46,9 +46,11 @@ typedef struct ConsumerSpec
 	bool is_responder;    /* acemq-relay serves it, and callers wait for its replies */
 	bool keeps_order;     /* by key, or of a stream */
 	Selector *ordered_by; /* NULL: none; valid until the next successful definitions_read() */
+	Selector *key;        /* the same for an ordered consumer's idempotency key */
+	int32 lane_rule;      /* changes whenever ordered_by may give a message another hash; see place_rule() */
 	bool is_stream;
 	StreamPosition position;
-	bool stops;                  /* instead of giving up on a message */
+	bool stops;                  /* instead of giving up on a message, unless that can hold its key */
 	bool halted;                 /* it has done so, until it is resumed */
 	char problem[CONSUMER_TEXT]; /* why it cannot start, or "" */
 } ConsumerSpec;

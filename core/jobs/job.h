@@ -44,10 +44,13 @@ typedef struct JobHeader
 	int16 overtakes;   /* and the number of those */
 	int32 failures;    /* results with `nears_stop` since a message was accepted */
 	int32 batch_limit; /* the most jobs in a batch with this one; at least 1 */
+	int32 lane_rule;   /* see ConsumerSpec */
 	bool redelivered;
 	int64 stream_offset; /* -1 unless the consumer reads a stream */
 	int64 stream_epoch;  /* see stream_position.h */
 	uint64 fingerprint;  /* recognizes the message when it is delivered again; never 0 */
+	uint64 lane;         /* the hash of its ordering key; 0: it has none, or is of a stream */
+	int64 row;           /* its id in acemq.dead_letter if it has come from there, else 0 */
 	TimestampTz received_at;
 	TimestampTz held_since; /* its first JOB_RETRY; 0: none yet */
 	TimestampTz expires_at; /* by its property expiration; 0: never */
@@ -81,7 +84,8 @@ job_unpack(Job *job, const JobHeader *header, const char *content)
 typedef enum JobStatus
 {
 	JOB_DONE,            /* committed, with its copy if it needs one: acknowledge it when that is durable */
-	JOB_RETRY,           /* rolled back: hold it and the later ones of its key, and send it again after delay_us */
+	JOB_HELD,            /* rolled back, and stored in its place: acknowledge it likewise, and hold its key */
+	JOB_RETRY,           /* rolled back in a stream: keep it and the later ones, and send it again after delay_us */
 	JOB_CANNOT_WORK,     /* rolled back, no attempt spent: the consumer waits until a JOB_CHECK succeeds */
 	JOB_STOP_AT_MESSAGE, /* rolled back after its last attempt: the definitions say if the consumer has stopped */
 	JOB_NOT_RUN,         /* recalled, or queued behind a job that was not done; job_next() answers these itself */
@@ -91,7 +95,7 @@ typedef enum JobStatus
 typedef struct JobResult
 {
 	JobStatus status;
-	ConsumeOutcome outcome; /* of JOB_DONE; of JOB_RETRY, CONSUME_RETRIED or CONSUME_IN_PROGRESS (no attempt spent) */
+	ConsumeOutcome outcome; /* of JOB_DONE and JOB_HELD; of JOB_RETRY, CONSUME_RETRIED or CONSUME_IN_PROGRESS (no attempt spent) */
 	int32 attempt;
 	int32 batch_limit;  /* the job's new limit, or 0.  With JOB_CRASHED: it was not alone, so it is not to blame */
 	int32 batch_passed; /* in the first result of a batch: how many messages the handler was given */
@@ -102,6 +106,7 @@ typedef struct JobResult
 	bool is_deliberate;    /* the handler has raised its error itself */
 	bool set_aside_failed; /* with JOB_CANNOT_WORK; `outcome` is what the copy was for */
 	bool repeated;         /* with JOB_NOT_RUN: it did run, overlapped a migration, and was rolled back */
+	bool may_be_held;      /* with JOB_NOT_RUN: it is not known whether its verdict has committed */
 	bool nears_stop;       /* with JOB_DONE: it counts toward stop_after, so the jobs behind it need a new `failures` */
 	bool used_skip;        /* with JOB_DONE: it has changed the consumer's row, so they need a new `generation` */
 	bool overtaken;        /* with `repeated`: the call had succeeded */
@@ -115,5 +120,12 @@ typedef struct JobResult
 	int64 delay_us;
 	char error[CONSUMER_TEXT]; /* database encoding; "" for none.  Of several unread ones, only the latest arrives */
 } JobResult;
+
+/* Is the delivery of no more use, because the database has all that has come of it? */
+static inline bool
+job_is_finished(const JobResult *result)
+{
+	return result->status == JOB_DONE || result->status == JOB_HELD;
+}
 
 #endif /* ACEMQ_JOB_H */

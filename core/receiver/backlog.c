@@ -94,6 +94,14 @@ backlog_put_back(Backlog *backlog, Delivery *delivery, TimestampTz not_before)
 	backlog->unassigned++;
 }
 
+Delivery *
+backlog_next(Backlog *backlog, Delivery *delivery)
+{
+	dlist_node *next = delivery != NULL ? delivery->backlog_node.next : backlog->deliveries.head.next;
+
+	return next != &backlog->deliveries.head ? dlist_container(Delivery, backlog_node, next) : NULL;
+}
+
 void
 backlog_renumber(Backlog *backlog)
 {
@@ -130,6 +138,7 @@ backlog_dispatch(Backlog *backlog, Borrower *borrower, JobStamp stamp, StepClock
 	const dlist_node *end = &backlog->deliveries.head;
 	dlist_node *node = end->next;
 	bool all_assigned = true;
+	bool is_first = true;
 
 	/* Without keys, the thousands of jobs that a batch handler may have are of no interest here. */
 	if (backlog->resume != NULL && hash_get_num_entries(backlog->keys) == 0)
@@ -142,8 +151,11 @@ backlog_dispatch(Backlog *backlog, Borrower *borrower, JobStamp stamp, StepClock
 
 		if (all_assigned)
 			backlog->resume = node;
-		if (backlog->unassigned == 0 || (runs_alone && dlist_has_prev(&backlog->deliveries, node)))
+		if (delivery->is_held && delivery->process == NULL)
+			continue;
+		if (backlog->unassigned == 0 || (runs_alone && !is_first))
 			return;
+		is_first = false;
 
 		/* It waits without a process, which others may need meanwhile.  Those behind it have arrived later. */
 		if (delivery->process == NULL && borrower->may_gather &&

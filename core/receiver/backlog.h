@@ -21,6 +21,8 @@ extern void backlog_add(Backlog *backlog, Delivery *delivery, uint64 key);
 /* A delivery is finished, or has come back from its process to be run again. */
 extern void backlog_remove(Backlog *backlog, Delivery *delivery);
 extern void backlog_put_back(Backlog *backlog, Delivery *delivery, TimestampTz not_before);
+/* The delivery after this one, or with NULL the first.  NULL at the end. */
+extern Delivery *backlog_next(Backlog *backlog, Delivery *delivery);
 /* Call delivery_number() for all. */
 extern void backlog_renumber(Backlog *backlog);
 
@@ -31,7 +33,7 @@ typedef struct JobStamp
 	int32 failures;
 } JobStamp;
 
-/* Assign to handler processes what may run. */
+/* Assign to handler processes what may run.  It ignores the deliveries with is_held. */
 extern void backlog_dispatch(Backlog *backlog, Borrower *borrower, JobStamp stamp, StepClock *clock);
 
 extern Size backlog_bytes(const Backlog *backlog);

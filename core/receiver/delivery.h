@@ -37,6 +37,9 @@ typedef struct Delivery
 	int stops;                  /* results of JOB_CANNOT_WORK */
 	TimestampTz repeated_since; /* since then its calls have been repeated without a verdict; 0: they have not */
 
+	/* held.c, which also keeps the deliveries of rows by their subscription_node */
+	bool is_held; /* it must not go to a process */
+
 	/* managed/handler/call.c */
 	int conflicts;     /* in a row */
 	int64 conflict_us; /* the time that those have taken */

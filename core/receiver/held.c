@@ -562,6 +562,29 @@ take_unknown_page(Held *held, HeldKey *key, const HeldRow *rows, int count, Step
 	}
 }
 
+/* The unknown lane comes last, because sorting adds rows to the others. */
+static void
+take_pages(Held *held, const HeldRows *found, StepClock *clock)
+{
+	HeldRows unknown = {0};
+	int first = 0;
+
+	for (int end = 0; end < found->count; end++)
+	{
+		const HeldRow *state = &found->rows[end];
+
+		if (state->id != 0)
+			continue;
+		if (state->lane == UNKNOWN_LANE && end > first)
+			unknown = (HeldRows){&found->rows[first], end - first};
+		else
+			take_page(held, find_key(held, state->lane), &found->rows[first], end - first);
+		first = end + 1;
+	}
+	if (unknown.count > 0)
+		take_unknown_page(held, find_key(held, UNKNOWN_LANE), unknown.rows, unknown.count, clock);
+}
+
 /* Add the keys that are due to a request, for at most `room` rows.  Returns how many there are in `chosen`. */
 static int
 put_due_keys(Held *held, StringInfo request, HeldKey **chosen, int room, StepClock *clock)
@@ -618,21 +641,7 @@ fetch(Held *held, StepClock *clock)
 			fetch_by(held, chosen[i], DT_NOBEGIN);
 		return;
 	}
-	for (int first = 0, end = 0; end < found.count; end++)
-	{
-		HeldKey *key;
-
-		if (found.rows[end].id != 0)
-			continue;
-		key = find_key(held, found.rows[end].lane);
-		if (key->lane != UNKNOWN_LANE && end == first && key->due != DT_NOEND)
-			key->is_ending = false; /* rows have been sorted into it since this fetch */
-		else if (key->lane == UNKNOWN_LANE && end > first)
-			take_unknown_page(held, key, &found.rows[first], end - first, clock);
-		else
-			take_page(held, key, &found.rows[first], end - first);
-		first = end + 1;
-	}
+	take_pages(held, &found, clock);
 }
 
 /* ---- into the table ---- */

@@ -21,6 +21,7 @@
 #include "base/text.h"
 #include "config/link_options.h"
 #include "expiry.h"
+#include "held.h"
 #include "host/crash_counts.h"
 #include "identify.h"
 #include "move.h"
@@ -80,6 +81,7 @@ struct Intake
 
 	Delivery *check;
 	Backlog *backlog;
+	Held *held; /* as long as there is a backlog */
 	Borrower borrower;
 	Pacing pacing;
 	int prefetch; /* that was wanted for the present subscriptions */
@@ -204,7 +206,10 @@ intake_define(Intake *intake, const ConsumerSpec *definition, StepClock *clock)
 
 		/* The messages that have waited through a pause or a deploy must meet its migration too. */
 		if (intake->backlog != NULL)
+		{
 			backlog_renumber(intake->backlog);
+			held_doubt(intake->held);
+		}
 	}
 	if (definition->shape != intake->definition.shape)
 		status_forget_keys(&intake->status);
@@ -323,7 +328,12 @@ intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, 
 	else if (intake->phase == PHASE_DRAINING)
 		backlog_add(intake->backlog, delivery, BACKLOG_NO_KEY);
 	else if (!intake->attaching || attach_to_stream(intake, delivery, clock))
-		backlog_add(intake->backlog, delivery, identify_ordering_key(&intake->definition, message));
+	{
+		uint64 key = identify_ordering_key(&intake->definition, message);
+
+		backlog_add(intake->backlog, delivery, key);
+		held_take_delivery(intake->held, delivery, key);
+	}
 }
 
 /* An attempt shows that the consumer works. */
@@ -381,7 +391,7 @@ count_near_stop(Intake *intake, const JobResult *result)
 	}
 }
 
-/* A job is done: the check, or a message. */
+/* A job is finished: the check, or a message. */
 static void
 take_done(Intake *intake, Delivery *delivery, const JobResult *result, StepClock *clock)
 {
@@ -396,9 +406,9 @@ take_done(Intake *intake, Delivery *delivery, const JobResult *result, StepClock
 			await_definition(intake, clock);
 		crashes_forget(delivery->job.fingerprint);
 		expiry_forget(&delivery->job);
-		if (subscription_is_open(delivery->subscription))
+		if (delivery->job.row != 0 || subscription_is_open(delivery->subscription))
 			repeats_forget(&delivery->job);
-		subscription_finish(delivery, clock);
+		held_take_finished(intake->held, delivery, result->status, clock);
 	}
 	else if (intake->phase == PHASE_CHECKING)
 		enter(intake, PHASE_SUBSCRIBING, clock);
@@ -423,6 +433,7 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 	switch (result->status)
 	{
 		case JOB_DONE:
+		case JOB_HELD:
 			take_done(intake, delivery, result, clock);
 			return;
 		case JOB_RETRY:
@@ -455,6 +466,8 @@ intake_take_result(void *owner, Delivery *delivery, const JobResult *result, Ste
 				not_before = clock->now + result->delay_us;
 			break;
 	}
+	if (result->status == JOB_CRASHED || result->may_be_held)
+		held_take_doubtful(intake->held, delivery, clock);
 	backlog_put_back(intake->backlog, delivery, not_before);
 }
 
@@ -564,6 +577,7 @@ begin_check(Intake *intake, StepClock *clock)
 	intake->granted = intake->definition.ordered_by != NULL && intake->no_spill_until == 0 ? 0 : intake->prefetch;
 	pacing_begin(&intake->pacing);
 	intake->backlog = backlog_create();
+	intake->held = held_create(intake->backlog, &intake->definition, &intake->pacing, &intake->status);
 	intake->check = delivery_create(&job, &nothing, false, NULL);
 	if (intake->renewing_since == 0)
 		backlog_add(intake->backlog, intake->check, BACKLOG_NO_KEY);
@@ -740,10 +754,12 @@ advance_draining(Intake *intake, StepClock *clock)
 		subscription_close(intake->subscriptions[--intake->nsubscriptions]);
 	if (intake->backlog != NULL)
 	{
+		held_free(intake->held);
 		backlog_free(intake->backlog);
 		delivery_free(intake->check);
 	}
 	intake->backlog = NULL;
+	intake->held = NULL;
 	intake->check = NULL;
 	intake->attaching = false;
 	enter(intake, PHASE_IDLE, clock);
@@ -765,6 +781,7 @@ show_state(Intake *intake, const Conditions *conditions, StepClock *clock)
 	                         intake->attaching && intake->phase == PHASE_CONSUMING ? intake->attaching_since : 0,
 	                     .owes_since = owes_since(intake),
 	                     .repeated_since = intake->backlog != NULL ? backlog_repeated_since(intake->backlog) : DT_NOEND,
+	                     .held = intake->held != NULL ? held_problem(intake->held) : NULL,
 	                     .subscriptions = intake->nsubscriptions,
 	                     .cannot_spill = intake->no_spill_until != 0,
 	                     .prefetch = intake->prefetch};
@@ -831,6 +848,17 @@ may_gather(const Intake *intake)
 	return intake->phase == PHASE_CONSUMING && 2 * in_flight < intake->granted;
 }
 
+/* Move messages between the backlog and the database.  False if no job may start now. */
+static bool
+advance_held(Intake *intake, StepClock *clock)
+{
+	HeldState state = held_step(intake->held, clock);
+
+	if (state == HELD_STOPPED)
+		await_definition(intake, clock);
+	return state == HELD_READY;
+}
+
 void
 intake_dispatch(Intake *intake, const Conditions *conditions, StepClock *clock)
 {
@@ -846,6 +874,9 @@ intake_dispatch(Intake *intake, const Conditions *conditions, StepClock *clock)
 		await_definition(intake, clock);
 	if ((intake->phase != PHASE_CHECKING && intake->phase != PHASE_CONSUMING) || awaits_resume(intake) ||
 	    intake->outdated || redelivery_is_busy(&intake->redelivery))
+		return;
+
+	if (intake->phase == PHASE_CONSUMING && !advance_held(intake, clock))
 		return;
 
 	pacing_apply(&intake->pacing, &intake->definition, intake->prefetch, borrower);

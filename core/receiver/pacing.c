@@ -107,7 +107,7 @@ pacing_take_result(Pacing *pacing, JobHeader *job, const JobResult *result)
 		job->batch_limit = result->batch_limit;
 	else if (result->status != JOB_NOT_RUN && result->status != JOB_DONE)
 		job->batch_limit = 1;
-	if (job->kind == JOB_CHECK || (result->status != JOB_DONE && result->status != JOB_RETRY))
+	if (job->kind == JOB_CHECK || (!job_is_finished(result) && result->status != JOB_RETRY))
 		return;
 
 	pacing->typical_us += (result->duration_us - pacing->typical_us) / 8;

@@ -106,9 +106,8 @@ status_count_absorbed(ConsumerStatus *status, const JobResult *report, StepClock
 	         errhint("They are logged once a minute at most.")));
 }
 
-/* Start to measure the time without progress anew. */
-static void
-note_progress(ConsumerStatus *status, StepClock *clock)
+void
+status_note_progress(ConsumerStatus *status, StepClock *clock)
 {
 	status->stuck_since = clock->now;
 	status->has_new_error = false;
@@ -186,7 +185,7 @@ status_count_result(ConsumerStatus *status, const JobHeader *job, const JobResul
 
 	if (result->status != JOB_NOT_RUN && result->error[0] != '\0')
 		status_note_error(status, result->error, clock);
-	if (result->status == JOB_RETRY || (result->status == JOB_DONE && job->kind != JOB_CHECK))
+	if (result->status == JOB_RETRY || (job_is_finished(result) && job->kind != JOB_CHECK))
 		count_attempt(status, result, clock);
 	if (result->status == JOB_RETRY && status->failing_since == 0)
 		status->failing_since = clock->now;
@@ -195,8 +194,8 @@ status_count_result(ConsumerStatus *status, const JobHeader *job, const JobResul
 		status->postponed = result->outcome == CONSUME_IN_PROGRESS;
 		status->retry_at = Max(status->retry_at, clock->now + result->delay_us);
 	}
-	if (result->status == JOB_DONE && job->kind != JOB_CHECK)
-		note_progress(status, clock);
+	if (job_is_finished(result) && job->kind != JOB_CHECK)
+		status_note_progress(status, clock);
 	counters->set_aside_failed[result->outcome] += result->status == JOB_CANNOT_WORK && result->set_aside_failed;
 	counters->crashes += result->status == JOB_CRASHED;
 }
@@ -233,7 +232,7 @@ measure_progress(ConsumerStatus *status, bool excused, StepClock *clock)
 	if (excused == (status->excused_since != 0))
 		return;
 	if (!excused && status->stats.in_flight == 0 && excused_for > STALL_GRACE_MS * INT64CONST(1000))
-		note_progress(status, clock);
+		status_note_progress(status, clock);
 	else if (!excused)
 		status->stuck_since = Min(status->stuck_since + excused_for, clock->now);
 	status->excused_since = excused ? clock->now : 0;
@@ -340,6 +339,8 @@ why_impaired(ConsumerStatus *status, const Activity *activity, StepClock *clock)
 
 	if (activity->owes_since != DT_NOEND && step_elapsed(clock, activity->owes_since, REPORT_AFTER_MS))
 		return "acknowledgements are waiting for a synchronous standby";
+	if (activity->held != NULL)
+		return activity->held;
 	stall = why_stalled(status, activity, clock);
 	if (stall[0] != '\0')
 		return stall;

@@ -46,6 +46,7 @@ typedef struct Activity
 	TimestampTz attaching_since; /* a stream reader that has not got its first message; otherwise 0 */
 	TimestampTz owes_since;      /* see subscription_owes_since() */
 	TimestampTz repeated_since;  /* see backlog_repeated_since() */
+	const char *held;            /* see held_problem() */
 	bool cannot_spill;           /* temporary files have failed */
 	int subscriptions;
 	int in_flight;
@@ -58,6 +59,8 @@ extern void status_define(ConsumerStatus *status, const ConsumerSpec *definition
 
 /* Show an error as the consumer's last one. */
 extern void status_note_error(ConsumerStatus *status, const char *error, StepClock *clock);
+/* Start to measure the time without progress anew. */
+extern void status_note_progress(ConsumerStatus *status, StepClock *clock);
 /* Count the result of a job, and show its error. */
 extern void status_count_result(ConsumerStatus *status, const JobHeader *job, const JobResult *result,
                                 StepClock *clock);

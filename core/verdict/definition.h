@@ -24,7 +24,8 @@ typedef enum OnError
 {
 	ON_ERROR_DEAD_LETTER,
 	ON_ERROR_STOP,
-	ON_ERROR_SKIP
+	ON_ERROR_SKIP,
+	ON_ERROR_HOLD
 } OnError;
 
 /* What the catalogs say of a handler. */
@@ -71,7 +72,6 @@ typedef struct Definition
 	double retry_backoff;
 	int64 retry_delay_max;
 	int64 give_up_after; /* 0: no limit */
-	bool retry_in_place;
 	bool is_stream;
 	OnError on_error;
 	int32 stop_after;

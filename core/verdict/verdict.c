@@ -5,14 +5,20 @@
  * A consumer never publishes.  After the handler's work is rolled back, a second
  * transaction adds the copy to the outbox, and the original is acknowledged when
  * that is durable.  If it fails, the consumer stops and the original stays.
+ *
+ * A message with an ordering key must keep its place, so its copy is a row of
+ * acemq.dead_letter instead.  core/receiver/held.c takes over from there.
  */
 #include "verdict.h"
 
 #include <math.h>
 
+#include "base/json_text.h"
 #include "host/encoding.h"
+#include "host/held_store.h"
 #include "host/stop_store.h"
 #include "host/verdict_store.h"
+#include "jobs/place.h"
 #include "log_text.h"
 #include "message/copy.h"
 #include "message/failure.h"
@@ -27,8 +33,10 @@
 #define JITTER               0.2
 #define IN_PROGRESS_DELAY_US (5 * USECS_PER_SEC)
 
-/* Of a message that waits in place.  RabbitMQ takes back one that is unacknowledged for 30 minutes. */
+/* Of a stream's message, which waits in place.  RabbitMQ takes back one that is unacknowledged for 30 minutes. */
 #define MAX_HOLD_MINUTES 10
+
+#define SAGA_REPLY_PREFIX "acemq.saga."
 
 typedef struct Failure
 {
@@ -82,10 +90,14 @@ answer_with_error(const Attempt *attempt, JobResult *result)
 
 /* Keep the message as a dead letter, or park it. */
 static void
-set_aside(const Attempt *attempt, CopyKind kind, const char *error)
+set_aside(const Attempt *attempt, CopyKind kind, const char *error, bool holds_key)
 {
+	const char *ordered_by = attempt->consumer->ordered_by;
 	Copy copy = copy_of(attempt, kind);
 
+	if (ordered_by != NULL)
+		copy.place = place_of_dead_letter(&attempt->job->header, selector_parse(ordered_by), copy.message, holds_key);
+	copy.holds_key = holds_key;
 	copy.key = attempt->key;
 	copy.error = error;
 	copy.sqlerrcode = attempt->sqlerrcode;
@@ -96,12 +108,49 @@ set_aside(const Attempt *attempt, CopyKind kind, const char *error)
 	copy_store_add(&copy);
 }
 
+/* Can the message wait in the database, with the later ones of its key behind it? */
+static bool
+has_place(const Attempt *attempt)
+{
+	return attempt->consumer->ordered_by != NULL && attempt->job->header.lane != 0;
+}
+
+static bool
+is_request_of_saga(const Received *message)
+{
+	return message->reply_to.len >= (int) strlen(SAGA_REPLY_PREFIX) &&
+	       memcmp(message->reply_to.data, SAGA_REPLY_PREFIX, strlen(SAGA_REPLY_PREFIX)) == 0;
+}
+
+/*
+ * An expired message could never succeed.  The request of a saga is never sent again, and its
+ * compensation would wait behind it.
+ */
+static bool
+must_be_waited_for(const Attempt *attempt)
+{
+	return attempt->consumer->on_error == ON_ERROR_HOLD && attempt->verdict != VERDICT_EXPIRED &&
+	       !is_request_of_saga(&attempt->message);
+}
+
+/* A message whose key is unknown may belong to any.  A stop at an unknown version ends by itself. */
+static bool
+holds_its_key(const Attempt *attempt)
+{
+	return must_be_waited_for(attempt) && has_place(attempt) && attempt->job->header.lane != SELECTOR_UNKNOWN &&
+	       strstr(attempt->reason, ERROR_TEXT_UNKNOWN_VERSION) == NULL;
+}
+
 /* A queue's message that has expired could never succeed, and the broker would have dropped it too. */
 static bool
 counts_toward_stop(const Attempt *attempt)
 {
-	return attempt->consumer->on_error == ON_ERROR_STOP &&
-	       (attempt->verdict != VERDICT_EXPIRED || attempt->consumer->is_stream);
+	/* A person has already decided about the original of this copy. */
+	if (strcmp(attempt->reason, ERROR_TEXT_DISCARDED) == 0)
+		return false;
+	if (attempt->consumer->on_error == ON_ERROR_STOP)
+		return attempt->verdict != VERDICT_EXPIRED || attempt->consumer->is_stream;
+	return must_be_waited_for(attempt) && !holds_its_key(attempt);
 }
 
 /* There will be no further attempt, unless the consumer stops here and is resumed. */
@@ -128,8 +177,10 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 	/* The sender of an expired request may have sent it again, and would take an error for the answer to that. */
 	if (consumer->mode == MODE_SERVE && attempt->verdict != VERDICT_EXPIRED)
 		answer_with_error(attempt, result);
+	if (holds_its_key(attempt))
+		result->status = JOB_HELD;
 	if (consumer->on_error != ON_ERROR_SKIP)
-		set_aside(attempt, outcome == CONSUME_PARKED ? COPY_PARKED : COPY_DEAD_LETTER, error);
+		set_aside(attempt, outcome == CONSUME_PARKED ? COPY_PARKED : COPY_DEAD_LETTER, error, result->status == JOB_HELD);
 }
 
 /* Make a dead letter of the failure at which the consumer had stopped. */
@@ -154,10 +205,39 @@ follow_skip(const Attempt *attempt, JobResult *result)
 		return;
 	if (failed.consumer->mode == MODE_SERVE)
 		answer_with_error(&failed, result);
-	set_aside(&failed, COPY_DEAD_LETTER, skip->error);
+	set_aside(&failed, COPY_DEAD_LETTER, skip->error, false);
 }
 
-/* Have the message come again: held by the receiver if its place matters, else as a copy. */
+/* Store the message as it was delivered, or note the next attempt in its row. */
+static void
+wait_in_database(const Attempt *attempt, const JobResult *result)
+{
+	const Definition *consumer = attempt->consumer;
+	const JobHeader *job = &attempt->job->header;
+	StringInfo request = makeStringInfo();
+	StringInfo bytes = makeStringInfo();
+	Place place = {.job = attempt->job,
+	               .message = &attempt->message,
+	               .queue = consumer->queue,
+	               .lane = job->lane,
+	               .ordered_by = selector_parse(consumer->ordered_by),
+	               .key = selector_parse(consumer->key_text),
+	               .retries = job->retries + (result->outcome == CONSUME_RETRIED),
+	               .delay_us = result->delay_us,
+	               .sqlerrcode = attempt->sqlerrcode};
+
+	if (attempt->reason != NULL)
+		place.error = log_text_clip(attempt->reason, (int) strlen(attempt->reason));
+	if (consumer->is_endpoint && attempt->key != NULL)
+		place.request_key = pnstrdup(VARDATA_ANY(attempt->key), VARSIZE_ANY_EXHDR(attempt->key));
+	put(request, NULL, "{");
+	put(request, job->row != 0 ? "failed" : "appended", "[");
+	place_put_message(request, bytes, &place);
+	appendStringInfoString(request, "]}");
+	held_store_write(&job->consumer, request->data, (WireBytes){bytes->data, bytes->len});
+}
+
+/* Have the message come again: in its place if that matters, else as a copy. */
 static void
 try_later(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, int64 delay)
 {
@@ -165,7 +245,13 @@ try_later(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, int
 
 	result->outcome = outcome;
 	result->delay_us = delay;
-	if (attempt->consumer->retry_in_place)
+	if (has_place(attempt))
+	{
+		result->status = JOB_HELD;
+		wait_in_database(attempt, result);
+		return;
+	}
+	if (attempt->consumer->is_stream)
 	{
 		result->status = JOB_RETRY;
 		return;
@@ -222,14 +308,14 @@ follow_policy(const Attempt *attempt, JobResult *result)
 		try_in_time(attempt, result, CONSUME_RETRIED, retry_delay(attempt->consumer, failed));
 }
 
-/* Retry delays are checked when a consumer is defined.  These are known only now. */
+/* Retry delays are checked when a stream reader is defined.  These are known only now. */
 static void
 follow_postponement(const Attempt *attempt, JobResult *result)
 {
 	TimestampTz held_since = attempt->job->header.held_since;
 	int64 held = held_since != 0 ? GetCurrentTimestamp() - held_since : 0;
 
-	if (attempt->consumer->retry_in_place && held + attempt->delay_us > MAX_HOLD_MINUTES * USECS_PER_MINUTE)
+	if (attempt->consumer->is_stream && held + attempt->delay_us > MAX_HOLD_MINUTES * USECS_PER_MINUTE)
 		give_up(attempt, result, CONSUME_DEAD_LETTERED,
 		        "it would be held for more than " CppAsString2(MAX_HOLD_MINUTES) " minutes");
 	else
@@ -287,7 +373,7 @@ verdict_apply(const Attempt *attempt, JobResult *result)
 		default:
 			stored = verdict_store_transact(record_failure, &(Failure){attempt, result}, &error);
 			if (stored == STORE_LATER)
-				*result = (JobResult){.status = JOB_NOT_RUN};
+				*result = (JobResult){.status = JOB_NOT_RUN, .may_be_held = result->status == JOB_HELD};
 			else if (stored == STORE_FAILED)
 			{
 				*result = (JobResult){.status = JOB_CANNOT_WORK, .outcome = result->outcome, .set_aside_failed = true};

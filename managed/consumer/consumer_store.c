@@ -11,6 +11,7 @@
 #include "consumers.h"
 #include "db/database.h"
 #include "host/crash_counts.h"
+#include "host/held_store.h"
 #include "host/move_store.h"
 #include "host/verdict_store.h"
 
@@ -51,6 +52,39 @@ consumer_store_prefetch(const ConsumerSpec *definition, int most_requeued, int *
 		*chosen = (int) result_int(rows, 0, 0, 0);
 	PQclear(rows);
 	return result;
+}
+
+static WireBytes
+bytes_at(const PGresult *rows, int row, int column)
+{
+	return (WireBytes){result_text(rows, row, column), PQgetlength(rows, row, column)};
+}
+
+StoreResult
+held_store_read(const pg_uuid_t *consumer, const char *request, HeldRows *result, const char **error)
+{
+	Statement statements[] = {{"SET LOCAL synchronous_commit = off"},
+	                          {"SELECT * FROM acemq._consume_held_read($1, $2)",
+	                           2,
+	                           {{(const char *) consumer, UUID_LEN}, wire_bytes(request)}}};
+	PGresult *rows = NULL;
+	StoreResult outcome = database_try(statements, lengthof(statements), &rows, error);
+
+	result->count = PQntuples(rows);
+	result->rows = palloc(result->count * sizeof(HeldRow));
+	for (int i = 0; i < result->count; i++)
+		result->rows[i] = (HeldRow){.lane = (uint64) result_int(rows, i, 0, 0),
+		                            .id = result_int(rows, i, 1, 0),
+		                            .wait_us = result_int(rows, i, 2, 0),
+		                            .retries = (int32) result_int(rows, i, 3, 0),
+		                            .received_at = result_int(rows, i, 4, 0),
+		                            .expires_at = result_int(rows, i, 5, 0),
+		                            .exchange = bytes_at(rows, i, 6),
+		                            .routing_key = bytes_at(rows, i, 7),
+		                            .properties = bytes_at(rows, i, 8),
+		                            .body = bytes_at(rows, i, 9)};
+	PQclear(rows);
+	return outcome;
 }
 
 /* The plain SQL install has no stream readers. */

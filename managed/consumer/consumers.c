@@ -19,6 +19,7 @@
 #include "host/content_reader.h"
 #include "host/definitions.h"
 #include "host/handler_process.h"
+#include "jobs/place.h"
 #include "stats/consumer_json.h"
 
 /* The shortest time between two polls, and between two reports of counters. */
@@ -107,12 +108,19 @@ int_of(const WireTable *object, const char *name)
 	return field->kind == WIRE_BOOL ? field->value.boolean : field->value.integer;
 }
 
+static OnError
+read_on_error(const char *text)
+{
+	if (text != NULL && strcmp(text, "hold") == 0)
+		return ON_ERROR_HOLD;
+	return text != NULL && strcmp(text, "stop") == 0 ? ON_ERROR_STOP : ON_ERROR_DEAD_LETTER;
+}
+
 static void
 read_handler(const WireTable *row, Definition *handler)
 {
 	const WireField *backoff = wire_table_find(row, "retry_backoff");
 	const WireField *skips = wire_table_find(row, "skips");
-	const char *on_error = text_of(row, "on_error");
 
 	*handler = (Definition){
 	    .name = text_of(row, "name"),
@@ -137,8 +145,7 @@ read_handler(const WireTable *row, Definition *handler)
 	    .retry_backoff = backoff->kind == WIRE_DOUBLE ? backoff->value.number : (double) backoff->value.integer,
 	    .retry_delay_max = int_of(row, "retry_delay_max"),
 	    .give_up_after = int_of(row, "give_up_after"),
-	    .retry_in_place = text_of(row, "ordered_by") != NULL,
-	    .on_error = on_error != NULL && strcmp(on_error, "stop") == 0 ? ON_ERROR_STOP : ON_ERROR_DEAD_LETTER,
+	    .on_error = read_on_error(text_of(row, "on_error")),
 	    .stop_after = (int32) int_of(row, "stop_after"),
 	};
 	if (skips != NULL && skips->kind == WIRE_TABLE)
@@ -157,7 +164,7 @@ read_spec(const WireTable *row, const Definition *handler, ConsumerSpec *spec)
 	    .moving = wire_table_find(row, "moving_from")->kind == WIRE_ARRAY,
 	    .process_kind = handler->is_endpoint ? PROCESS_CALLER : PROCESS_HANDLER,
 	    .paused = int_of(row, "paused"),
-	    .stops = handler->on_error == ON_ERROR_STOP,
+	    .stops = handler->on_error != ON_ERROR_DEAD_LETTER,
 	    .halted = int_of(row, "halted"),
 	    .standby = int_of(row, "standby"),
 	    .took_over = int_of(row, "took_over"),
@@ -167,9 +174,14 @@ read_spec(const WireTable *row, const Definition *handler, ConsumerSpec *spec)
 	    .batch_size = handler->batch_size,
 	    .long_rounds = handler->batch_size > 1 && !handler->takes_array,
 	    .is_responder = handler->mode == MODE_SERVE,
-	    .keeps_order = handler->retry_in_place,
-	    .ordered_by = handler->retry_in_place ? selector_parse(text_of(row, "ordered_by")) : NULL,
+	    .keeps_order = handler->ordered_by != NULL,
 	};
+	if (handler->ordered_by != NULL)
+	{
+		spec->ordered_by = selector_parse(handler->ordered_by);
+		spec->key = handler->key;
+		spec->lane_rule = place_rule(PROGRAM_NAME, handler->ordered_by);
+	}
 	for (int i = 0; i < UUID_LEN; i++, digits += 2 + (digits[2] == '-'))
 		spec->id.data[i] = strtol(pnstrdup(digits, 2), NULL, 16);
 	copy_clipped(spec->name, sizeof(spec->name), handler->name);

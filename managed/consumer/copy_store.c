@@ -9,6 +9,7 @@
 #include "consumers.h"
 #include "db/database.h"
 #include "host/encoding.h"
+#include "host/held_store.h"
 #include "host/stop_store.h"
 #include "host/verdict_store.h"
 #include "message/failure.h"
@@ -61,14 +62,23 @@ copy_store_add(const Copy *copy)
 		message_append(message, copy->message, &(Content){.body = wire_bytes("")}, copy->queue, false);
 	}
 	add_statement((Statement){
-	    "SELECT acemq._consume_copy($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)",
-	    13,
+	    "SELECT acemq._consume_copy($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)",
+	    14,
 	    {parameter_copy((WireBytes){(const char *) copy->consumer, UUID_LEN}), wire_bytes(kinds[copy->kind]),
 	     as_text(copy->id), parameter_copy(copy->properties), parameter_copy(copy->body), parameter_int(copy->delay_us),
 	     as_text(copy->message->reply_to), message->len > 0 ? (WireBytes){message->data, message->len} : WIRE_ABSENT,
 	     content.json.data != NULL ? parameter_copy(content.json) : WIRE_ABSENT, as_text(wire_bytes(copy->error)),
 	     wire_bytes(copy->sqlerrcode != 0 ? failure_sqlstate(copy->sqlerrcode) : NULL), wire_bytes(copy->context),
-	     copy->key != NULL ? (WireBytes){VARDATA_ANY(copy->key), VARSIZE_ANY_EXHDR(copy->key)} : WIRE_ABSENT}});
+	     copy->key != NULL ? (WireBytes){VARDATA_ANY(copy->key), VARSIZE_ANY_EXHDR(copy->key)} : WIRE_ABSENT,
+	     wire_bytes(copy->place)}});
+}
+
+void
+held_store_write(const pg_uuid_t *consumer, const char *request, WireBytes bytes)
+{
+	add_statement((Statement){"SELECT acemq._consume_held_write($1, $2, $3)",
+	                          3,
+	                          {{(const char *) consumer, UUID_LEN}, wire_bytes(request), bytes}});
 }
 
 void

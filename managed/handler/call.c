@@ -352,6 +352,7 @@ keep_definition(const Definition *consumer)
 	copy->queue = pstrdup(consumer->queue);
 	copy->own_queue = pstrdup(consumer->own_queue);
 	copy->scope = pstrdup(consumer->scope);
+	copy->key_text = pstrdup(consumer->key_text);
 	copy->ordered_by = consumer->ordered_by != NULL ? pstrdup(consumer->ordered_by) : NULL;
 	copy->deploy = consumer->deploy != NULL ? pstrdup(consumer->deploy) : NULL;
 	return copy;

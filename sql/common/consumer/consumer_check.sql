@@ -144,14 +144,14 @@ DECLARE
     wait float8 := greatest(extract(epoch FROM c.retry_delay), 0.001);
     total float8 := 0;
 BEGIN
-    IF c.stream_offset IS NULL AND c.mode <> 'saga' THEN
+    IF c.stream_offset IS NULL THEN
         RETURN;
     END IF;
     FOR attempt IN 2 .. c.max_attempts LOOP
         total := total + wait;
         IF total > 600 THEN
             RAISE invalid_parameter_value USING MESSAGE = 'retry delays add up to more than 10 minutes',
-                DETAIL = 'A stream reader or saga holds the message unacknowledged while it waits.',
+                DETAIL = 'A stream reader holds the message unacknowledged while it waits.',
                 HINT = format('Lower max_attempts to %s, or shorten retry_delay or retry_delay_max.', attempt - 1);
         END IF;
         wait := greatest(least(wait * c.retry_backoff, extract(epoch FROM c.retry_delay_max)), wait);

@@ -137,28 +137,33 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._held_delay IS 'internal: has a held message wait for another attempt';
 
--- Each member of the request is optional:
+-- A deploy may have given the rows to a successor meanwhile, so they need only be of the same role.
+CREATE OR REPLACE FUNCTION acemq._held_finish(ids jsonb, login name) RETURNS void
+    LANGUAGE plpgsql STRICT SET enable_seqscan = off SET jit = off
+AS $$
+BEGIN
+    DELETE FROM acemq.dead_letter d
+    WHERE d.id = ANY (ARRAY(SELECT jsonb_array_elements(ids)::bigint))
+      AND (d.kind = 'held' AND (login = '' OR d.consumer_id = ANY (ARRAY(
+               SELECT c.id FROM acemq.consumer c WHERE c.run_as = login)))) IS TRUE;
+END $$;
+COMMENT ON FUNCTION acemq._held_finish IS 'internal: deletes held messages that have had their turn';
+
+-- `login` is the role of acemq-relay, or empty for the extension.  Each member of the request is optional:
 --
 --   finished   the ids of rows that have had their turn
 --   sorted     the id, lane and ordering_key of rows whose key has become known
 --   failed     one held message that is to be tried again
 --   appended   messages that have come from the broker
-CREATE OR REPLACE FUNCTION acemq._held_write(consumer uuid, request jsonb, bytes bytea) RETURNS void
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+CREATE OR REPLACE FUNCTION acemq._held_write(consumer uuid, request jsonb, bytes bytea, login name)
+    RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
-    c acemq.consumer;
+    c constant acemq.consumer := acemq._held_lock_consumer($1);
     sorted record;
 BEGIN
-    IF request - 'finished' <> '{}' THEN
-        c := acemq._held_lock_consumer($1);
-    END IF;
-    IF jsonb_exists(request, 'finished') THEN
-        DELETE FROM acemq.dead_letter d
-        WHERE d.id = ANY (ARRAY(SELECT jsonb_array_elements(request -> 'finished')::bigint))
-          AND (d.consumer_id = $1 AND d.kind = 'held') IS TRUE;
-    END IF;
+    PERFORM acemq._held_finish(request -> 'finished', login);
     IF jsonb_exists(request, 'sorted') THEN
         FOR sorted IN
             SELECT * FROM jsonb_to_recordset(request -> 'sorted')
@@ -184,7 +189,7 @@ CREATE OR REPLACE FUNCTION acemq._consume_held_write(id uuid, request text, byte
 AS $$
 BEGIN
     PERFORM acemq._consume_check_owner();
-    PERFORM acemq._held_write((acemq._consumer_own(id)).id, request::jsonb, bytes);
+    PERFORM acemq._held_write((acemq._consumer_own(id)).id, request::jsonb, bytes, session_user);
 END $$;
 COMMENT ON FUNCTION acemq._consume_held_write IS
     'internal: _held_write() for a consumer of this login';

@@ -41,10 +41,12 @@ CREATE OR REPLACE FUNCTION acemq._held_forget_stale_lanes(consumer uuid, rule in
     LANGUAGE plpgsql
 AS $$
 BEGIN
-    IF EXISTS (SELECT FROM acemq.dead_letter
-               WHERE consumer_id = $1 AND lane IS NOT NULL AND lane_rule < rule)
-       OR EXISTS (SELECT FROM acemq.dead_letter
-                  WHERE consumer_id = $1 AND lane IS NOT NULL AND lane_rule > rule)
+    IF coalesce((SELECT lane_rule FROM acemq.dead_letter
+                 WHERE consumer_id = $1 AND lane IS NOT NULL AND lane_rule < rule
+                 ORDER BY lane_rule LIMIT 1),
+                (SELECT lane_rule FROM acemq.dead_letter
+                 WHERE consumer_id = $1 AND lane IS NOT NULL AND lane_rule > rule
+                 ORDER BY lane_rule LIMIT 1)) IS NOT NULL
     THEN
         UPDATE acemq.dead_letter SET lane = -1, lane_rule = rule
         WHERE consumer_id = $1 AND lane IS NOT NULL;
@@ -79,9 +81,9 @@ COMMENT ON FUNCTION acemq._held_lanes IS
 --
 --   list       how many lanes are wanted, from the lane `start` on, or else from the beginning
 --   rule       with the first page of that, the lane_rule of an ordered consumer
---   fetch      pairs of a lane and how many of its messages are wanted
---   finished   as for _held_write()
-CREATE OR REPLACE FUNCTION acemq._held_read(consumer uuid, request jsonb)
+--   fetch      triples of a lane, how many of its messages are wanted, and the id after which they begin
+--   finished   as for _held_write(), which also explains `login`
+CREATE OR REPLACE FUNCTION acemq._held_read(consumer uuid, request jsonb, login name)
 RETURNS TABLE (lane bigint, id bigint, wait_us bigint, retries bigint, received_at timestamptz,
                expires_at timestamptz, exchange bytea, routing_key bytea, properties bytea, body bytea)
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
@@ -91,11 +93,10 @@ AS $$
 DECLARE
     room bigint := 4000000; -- in bytes
     wanted integer;
+    after bigint;
     candidate record;
 BEGIN
-    IF jsonb_exists(request, 'finished') THEN
-        PERFORM acemq._held_write($1, jsonb_build_object('finished', request -> 'finished'), NULL);
-    END IF;
+    PERFORM acemq._held_finish(request -> 'finished', login);
     IF jsonb_exists(request, 'list') THEN
         IF NOT jsonb_exists(request, 'start') THEN
             PERFORM acemq._held_adopt(c) FROM acemq.consumer c WHERE c.id = $1;
@@ -111,14 +112,18 @@ BEGIN
         END LOOP;
     END IF;
 
-    FOR lane, wanted IN
-        SELECT (pair -> 0)::bigint, (pair -> 1)::integer FROM jsonb_array_elements(request -> 'fetch') pair
+    FOR lane, wanted, after IN
+        SELECT (triple -> 0)::bigint, (triple -> 1)::integer, (triple -> 2)::bigint
+        FROM jsonb_array_elements(request -> 'fetch') triple
     LOOP
         wait_us := -1;
         FOR candidate IN
             SELECT d.id, acemq._held_wait(d.kind, d.due_at) AS wait_us, d.attempts, d.received_at,
                    d.expires_at, d.exchange, d.routing_key, d.queue, d.properties, d.body
-            FROM acemq.dead_letter d WHERE d.consumer_id = $1 AND d.lane = _held_read.lane
+            FROM acemq.dead_letter d
+            -- With an equal lane, the primary key would give this order too, and might be chosen.
+            WHERE d.consumer_id = $1 AND (d.lane, d.id) > (_held_read.lane, after)
+              AND d.lane <= _held_read.lane
             ORDER BY d.consumer_id, d.lane, d.id LIMIT wanted + 1
         LOOP
             wait_us := candidate.wait_us;
@@ -159,6 +164,10 @@ RETURNS TABLE (lane bigint, id bigint, wait_us bigint, retries bigint, received_
 AS $$
 BEGIN
     PERFORM acemq._consume_check_owner();
-    RETURN QUERY SELECT * FROM acemq._held_read((acemq._consumer_own($1)).id, request::jsonb);
+    -- The last request of a consumer that a deploy has replaced still deletes its finished rows.
+    IF request::jsonb - 'finished' <> '{}' THEN
+        PERFORM acemq._consumer_own($1);
+    END IF;
+    RETURN QUERY SELECT * FROM acemq._held_read($1, request::jsonb, session_user);
 END $$;
 COMMENT ON FUNCTION acemq._consume_held_read IS 'internal: _held_read() for a consumer of this login';
