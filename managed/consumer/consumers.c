@@ -21,11 +21,11 @@
 #include "host/handler_process.h"
 #include "stats/consumer_json.h"
 
-/* The shortest time between two polls, and between two reports of counters. */
+/* The shortest time between two polls, and between two reports of a moving consumer. */
 #define POLL_MS 250
 /* Reports commit without waiting for the disk, so a failover may lose one unnoticed. */
 #define FULL_REPORT_MS 30000
-/* The shortest time between two reports without a change, and between two questions whether it may consume. */
+/* The shortest time between two other reports of counters, and between two questions whether it may consume. */
 #define PAUSE_MS 1000
 /* acemq._consume_renew_reports() writes a sign of life no more often. */
 #define RENEW_MS 3000
@@ -372,7 +372,7 @@ counters_pause_ms(void)
 	for (int i = 0; i < consumers.count; i++)
 		if (consumers.specs[i].moving)
 			return POLL_MS;
-	return (int) Min(Max(consumers.dead_reports * MS_PER_DEAD_REPORT, POLL_MS), RENEW_MS);
+	return (int) Min(Max(consumers.dead_reports * MS_PER_DEAD_REPORT, PAUSE_MS), RENEW_MS);
 }
 
 /* A change of state is reported at once, and one of counters soon. */
