@@ -403,7 +403,9 @@ service_run(bool sends, int poll_ms, int lease_ms, bool wants_hints)
 	topology_init(TopMemoryContext, &slot);
 	scheduler_init(&slot);
 	poller_init(&slot);
-	consumers_init(&slot, relay.name, lease_ms, service.heartbeat_ms, !sends, http_is_configured());
+	consumers_init(&slot, relay.name, lease_ms, service.heartbeat_ms, !sends);
+	if (http_is_configured())
+		consumers_serve_endpoints(http_sharing_problem());
 	receiver_init(&slot);
 	service.sends = sends;
 	if (!sends)

@@ -42,6 +42,7 @@ static struct
 	bool required;
 	bool allowed;
 	bool serves_endpoints;
+	const char *sharing_problem; /* why it can serve only one of them, or NULL */
 
 	TimestampTz poll_at;
 	TimestampTz polled_at;     /* successfully */
@@ -69,7 +70,7 @@ static struct
 } consumers = {.vhost = "/"};
 
 void
-consumers_init(AcemqSlot *slot, const char *name, int lease_ms, int poll_ms, bool required, bool serves_endpoints)
+consumers_init(AcemqSlot *slot, const char *name, int lease_ms, int poll_ms, bool required)
 {
 	BrokerEndpoint *endpoints;
 	const char *problem;
@@ -82,7 +83,13 @@ consumers_init(AcemqSlot *slot, const char *name, int lease_ms, int poll_ms, boo
 	consumers.poll_ms = Max(poll_ms, POLL_MS);
 	consumers.pause_ms = Max(poll_ms, PAUSE_MS);
 	consumers.required = consumers.allowed = required;
-	consumers.serves_endpoints = serves_endpoints;
+}
+
+void
+consumers_serve_endpoints(const char *sharing_problem)
+{
+	consumers.serves_endpoints = true;
+	consumers.sharing_problem = sharing_problem;
 }
 
 /* ---- definitions ---- */
@@ -178,6 +185,28 @@ read_spec(const WireTable *row, const Definition *handler, ConsumerSpec *spec)
 	copy_clipped(spec->problem, sizeof(spec->problem), problem != NULL ? problem : "");
 }
 
+/* Stop the endpoints if the address cannot tell them apart.  Another shape ends their subscriptions. */
+static void
+check_address(void)
+{
+	int endpoints = 0;
+
+	for (int i = 0; i < consumers.count; i++)
+		endpoints += consumers.handlers[i].is_endpoint;
+	if (endpoints <= 1 || consumers.sharing_problem == NULL)
+		return;
+	for (int i = 0; i < consumers.count; i++)
+	{
+		ConsumerSpec *spec = &consumers.specs[i];
+
+		if (!consumers.handlers[i].is_endpoint)
+			continue;
+		spec->shape = ~spec->shape;
+		if (spec->problem[0] == '\0')
+			copy_clipped(spec->problem, sizeof(spec->problem), consumers.sharing_problem);
+	}
+}
+
 /* Take a result of acemq._consume_definitions() that differs from the last one. */
 static void
 read_result(const PGresult *result)
@@ -221,6 +250,7 @@ read_result(const PGresult *result)
 		read_handler(&row, &consumers.handlers[i]);
 		read_spec(&row, &consumers.handlers[i], &consumers.specs[i]);
 	}
+	check_address();
 	MemoryContextSwitchTo(caller);
 	pg_atomic_write_u32(&consumers.slot->consumers.changed, 1);
 }

@@ -23,8 +23,9 @@ typedef struct ConsumerSetup
 } ConsumerSetup;
 
 /* `name` holds the leases.  If `required`, a role or an install that cannot consume is an error to log. */
-extern void consumers_init(AcemqSlot *slot, const char *name, int lease_ms, int poll_ms, bool required,
-                           bool serves_endpoints);
+extern void consumers_init(AcemqSlot *slot, const char *name, int lease_ms, int poll_ms, bool required);
+/* Serve the role's endpoints too.  With a `sharing_problem`, they all stop for that reason while there are several. */
+extern void consumers_serve_endpoints(const char *sharing_problem);
 /* Poll the definitions and report the statistics, if it is time to.  True if it has polled. */
 extern bool consumers_step(void);
 /* 0 before the first step. */

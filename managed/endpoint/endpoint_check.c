@@ -101,7 +101,8 @@ bool
 endpoints_check_all(void)
 {
 	PGresult *names;
-	bool fine = true;
+	const char *problem;
+	bool fine;
 
 	if (!http_is_configured())
 		return true;
@@ -110,6 +111,10 @@ endpoints_check_all(void)
 		return false;
 	if (PQntuples(names) == 0)
 		log_line("ACEMQ_ENDPOINT_URL is set, but no endpoint runs as this role");
+	problem = PQntuples(names) > 1 ? http_sharing_problem() : NULL;
+	if (problem != NULL)
+		log_line("%s", problem);
+	fine = problem == NULL;
 	for (int row = 0; row < PQntuples(names); row++)
 		fine &= check_one(PQgetvalue(names, row, 0));
 	PQclear(names);

@@ -160,6 +160,16 @@ http_is_configured(void)
 	return http.multi != NULL;
 }
 
+/* A route that was written for one endpoint would accept the messages of another.  A fragment is not sent. */
+const char *
+http_sharing_problem(void)
+{
+	if (strcspn(http.url, "{") < strcspn(http.url, "#"))
+		return NULL;
+	return "one route would get the messages of several endpoints: add " PLACEHOLDER " to ACEMQ_ENDPOINT_URL, "
+	       "as in /acemq/" PLACEHOLDER ", or ?consumer=" PLACEHOLDER " if that route serves them all";
+}
+
 /* ---- answers ---- */
 
 /* The value of Retry-After is a number of seconds or a date.  -1 if it is neither. */

@@ -45,6 +45,8 @@ typedef struct HttpClient HttpClient;
 /* Returns NULL, or what is wrong with the settings.  That quotes neither the URL nor the secret. */
 [[nodiscard]] extern const char *http_init(const HttpSettings *settings);
 extern bool http_is_configured(void);
+/* Why the address cannot serve more than one endpoint, or NULL if it can. */
+extern const char *http_sharing_problem(void);
 
 extern HttpClient *http_client_create(void);
 extern void http_client_free(HttpClient *client);

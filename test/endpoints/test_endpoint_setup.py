@@ -56,6 +56,49 @@ def test_check_and_the_doctor(db, app):
         assert proxy.requests == []
 
 
+@pytest.mark.both_installs
+def test_an_address_without_the_name_serves_one_endpoint(db, app):
+    with endpoint_relay(db, app, ACEMQ_ENDPOINT_URL=app.url.replace("{consumer}", "mail")) as relay:
+        define(db, "mail")
+        publish_numbers(db, [1], "mail")
+        app.await_accepted(1)
+
+        define(db, "refund", state="stopped")
+        assert "add {consumer}" in await_consumer(db, "mail", state="stopped")["problem"]
+        for name in "mail", "refund":
+            publish_numbers(db, [2], name)
+        await_finding(db, "consumers", "add {consumer}")
+        result = relay.call("check")
+        assert result.returncode == 1 and "add {consumer}" in result.stderr
+        assert len(app.posts()) == db.vhost.count("mail") == db.vhost.count("refund") == 1
+
+        db.sql("SELECT acemq.consumer_drop('refund')")
+        assert [message["key"] for message in app.await_accepted(2)] == ["mail:m1", "mail:m2"]
+        assert relay.call("check").returncode == 0
+
+
+@pytest.mark.long_only
+def test_one_route_serves_several_endpoints_if_the_query_names_them(db, app):
+    with endpoint_relay(db, app, ACEMQ_ENDPOINT_URL=app.url.replace("{consumer}", "all?consumer={consumer}")):
+        for name in "ab":
+            define(db, name)
+            publish_numbers(db, [1], name)
+        app.await_accepted(2)
+    assert sorted(request.path for request in app.posts()) == ["/acemq/all?consumer=a", "/acemq/all?consumer=b"]
+
+
+@pytest.mark.long_only
+@pytest.mark.plain_only("with the extension, acemq-relay calls no functions")
+def test_endpoints_that_wait_for_an_address_hold_up_no_function(db, app):
+    with endpoint_relay(db, app, ACEMQ_ENDPOINT_URL=app.url.replace("{consumer}", "all#{consumer}")):
+        db.vhost.declare("sql")
+        db.sql("SELECT acemq.consumer_define('sql', 'sql', %s, jsonb_build_object('run_as', %s))", (handler(db), ROLE))
+        define(db, "a")
+        define(db, "b", state="stopped")
+        publish_numbers(db, [1], "sql")
+        await_effects(db, 1)
+
+
 @pytest.mark.long_only
 def test_a_relay_without_the_url_leaves_endpoints_to_others(db, app):
     with endpoint_relay(db, app, ACEMQ_ENDPOINT_URL="") as without:
