@@ -6,6 +6,7 @@
 #define ACEMQ_DELIVERY_H
 
 #include "amqp/broker.h"
+#include "base/uuid.h"
 #include "jobs/job.h"
 
 #include "access/xlogdefs.h"
@@ -43,7 +44,11 @@ typedef struct Delivery
 	bool not_json;     /* the server could not parse its payload */
 
 	/* managed/handler/handler_process.c */
-	bool checked; /* since it arrived, a check for migrations has ended a session */
+	bool checked;  /* since it arrived, a check for migrations has ended a session */
+	bool was_lost; /* it was in a round that a handler has ended, with its session or with the server */
+
+	/* managed/endpoint/endpoint_call.c */
+	char request_key[UUID_TEXT_LEN + 1]; /* made for a message without a key; "" until then */
 } Delivery;
 
 /*

@@ -16,6 +16,7 @@
 #include "consumer/consumers.h"
 #include "consumer/message_value.h"
 #include "handler/call.h"
+#include "request_key.h"
 #include "verdict/verdict.h"
 #include "wire/label.h"
 
@@ -188,6 +189,10 @@ endpoint_call_read(EndpointCall *call)
 		await_new_definition(call);
 	else
 		set_stage(call, call->delivery->job.kind == JOB_CHECK ? STAGE_ADMITTED : STAGE_ADMITTING);
+	call->has_request_key =
+	    call->stage == STAGE_ADMITTING && call->key == NULL && call->attempt->verdict == VERDICT_ACCEPT;
+	if (call->has_request_key)
+		call->key = request_key_of(call->delivery, &call->attempt->message);
 	if (call->stage == STAGE_ADMITTING && call->key != NULL)
 	{
 		call->attempt->key = call_key_as_text(call->key);
@@ -327,7 +332,7 @@ take_answer(EndpointCall *call, HttpClient *client)
 		return;
 	}
 	health_of(call)->failures = 0;
-	set_stage(call, call->key != NULL ? STAGE_ACCEPTED : STAGE_ENDED);
+	set_stage(call, call->has_request_key ? STAGE_ENDED : STAGE_ACCEPTED);
 }
 
 /* If a balancer chooses at random, all checks of a series can miss the broken instance that earlier ones have found. */
@@ -433,8 +438,10 @@ endpoint_call_take_record(EndpointCall *call, bool is_claimed)
 void
 endpoint_call_finish(EndpointCall *call, JobResult *result)
 {
-	const Attempt *attempt = call->attempt;
+	Attempt *attempt = call->attempt;
 
+	if (call->has_request_key && attempt->verdict != VERDICT_ACCEPT)
+		request_key_keep(attempt, call->key);
 	verdict_apply(attempt, result);
 	result->duration_us = call->duration_us;
 	if (result->status == JOB_NOT_RUN)

@@ -35,7 +35,8 @@ typedef struct EndpointCall
 	/* Once its message has been read. */
 	Attempt *attempt;
 	Content content;
-	const char *key;      /* without the scope; NULL if it has none */
+	const char *key;      /* without the scope; NULL if it has none and is not to be posted */
+	bool has_request_key; /* that is no key of its own, so only the route records it: see request_key.h */
 	const char *key_type; /* see attempt_key_type() */
 	struct Twins *twins;  /* the calls with that key */
 	uint64 twins_posted;  /* how many of them had ended when the key was looked up */

@@ -11,27 +11,8 @@ import pytest
 
 from checks import await_until
 from consuming import await_consumer, consumer, publish, publish_all, publish_numbers
-from endpoint_app import ACCEPTED, ROLE, Answer, dead_letters, define, endpoint_relay
+from endpoint_app import ACCEPTED, ROLE, Answer, claiming, dead_letters, define, endpoint_relay
 from pooler import PgBouncer
-
-
-def claiming(db):
-    """A route that writes each message's number to the table effects, as the manual says."""
-    db.sql("CREATE TABLE effects (place serial, n integer)")
-
-    def handle(message):
-        with contextlib.closing(db.cluster.connect(db.name, autocommit=False)) as connection, connection:
-            cursor = connection.cursor()
-            cursor.execute("SELECT acemq.idempotency_claim(%s)", (message["key"],))
-            (claim,) = cursor.fetchone()
-            if claim == "in_progress":
-                return Answer(409, "", {"Retry-After": "1"})
-            if claim == "claimed":
-                cursor.execute("INSERT INTO effects (n) VALUES (%s); SELECT acemq.idempotency_confirm(%s)",
-                               (message["payload"]["n"], message["key"]))
-        return ACCEPTED
-
-    return handle
 
 
 def by_remainder(numbers, keys=5):

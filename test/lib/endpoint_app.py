@@ -2,6 +2,7 @@
 
 import base64
 import collections
+import contextlib
 import dataclasses
 import hashlib
 import hmac
@@ -159,3 +160,22 @@ def define(db, name="q", state="consuming", queue=None, **options):
 def dead_letters(db):
     """By message id."""
     return {row["message_id"]: row for (row,) in db.sql("SELECT to_jsonb(d) FROM acemq.dead_letters d")}
+
+
+def claiming(db):
+    """A route that writes each message's number to the table effects, as the manual says."""
+    db.sql("CREATE TABLE effects (place serial, n integer)")
+
+    def handle(message):
+        with contextlib.closing(db.cluster.connect(db.name, autocommit=False)) as connection, connection:
+            cursor = connection.cursor()
+            cursor.execute("SELECT acemq.idempotency_claim(%s)", (message["key"],))
+            (claim,) = cursor.fetchone()
+            if claim == "in_progress":
+                return Answer(409, "", {"Retry-After": "1"})
+            if claim == "claimed":
+                cursor.execute("INSERT INTO effects (n) VALUES (%s); SELECT acemq.idempotency_confirm(%s)",
+                               (message["payload"]["n"], message["key"]))
+        return ACCEPTED
+
+    return handle

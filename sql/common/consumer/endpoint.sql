@@ -53,9 +53,9 @@ END $$;
 COMMENT ON FUNCTION acemq._endpoint_handler IS
     'internal: checks the definition of an endpoint, and returns its handler as it is stored';
 
--- `key` is the stored one.  A message without a key gets a random one, so that a route needs no
--- second case.  `payload` is JSON, and is passed on as it was sent: jsonb would spell out a number
--- such as 1e100000.
+-- `key` is the stored one.  In a test, a message without a key gets a random one here, as it does
+-- from acemq-relay.  `payload` is JSON, and is passed on as it was sent: jsonb would spell out a
+-- number such as 1e100000.
 CREATE OR REPLACE FUNCTION acemq._endpoint_request(
     consumer text, key text, m acemq.message, payload text, OUT id text, OUT body text)
     LANGUAGE plpgsql
