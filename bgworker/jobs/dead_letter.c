@@ -21,9 +21,6 @@
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 
-/* The largest body of a suspect message that is parsed. */
-#define SUSPECT_BYTES (64 * 1024)
-
 static const StoreTable consumer_table = {"consumer", .of_superuser = true};
 static const StoreTable dead_letter_table = {"dead_letter", .of_superuser = true};
 
@@ -48,7 +45,9 @@ read_message(const Copy *letter)
 	Content content;
 
 	content_open(letter->message, &content);
-	if (!letter->suspect || content.body.len <= SUSPECT_BYTES)
+	if (letter->suspect)
+		content_parse_if_small(letter->message, &content);
+	else
 		content_parse(letter->message, &content);
 	content.body = wire_bytes("");
 	return message_value(letter->message, &content, letter->queue, false);

@@ -5,7 +5,7 @@
  * Messages are known by JobHeader.fingerprint.
  *
  * Implemented by bgworker/jobs/crashes.c for the extension,
- * and by managed/consumer/consumer_store.c for acemq-relay.
+ * and by managed/handler/crash_counts.c for acemq-relay.
  */
 #ifndef ACEMQ_CRASH_COUNTS_H
 #define ACEMQ_CRASH_COUNTS_H

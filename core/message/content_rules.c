@@ -9,6 +9,9 @@
 #include "host/content_reader.h"
 #include "wire/claim_check_frame.h"
 
+/* Also after decompression. */
+#define SMALL_BODY_BYTES (64 * 1024)
+
 void
 content_open(const Received *message, Content *content)
 {
@@ -73,6 +76,15 @@ content_parse(const Received *message, Content *content)
 	/* A handler that gets small JSON as a payload must not silently get NULL for large JSON. */
 	if (content->problem != NULL && (labelled_json || content->too_large))
 		content->undecodable = true;
+}
+
+void
+content_parse_if_small(const Received *message, Content *content)
+{
+	WireBytes bytes = content->body;
+
+	if (bytes.len <= SMALL_BODY_BYTES && decode_compression(message, &bytes, SMALL_BODY_BYTES) != EXPANSION_TOO_LARGE)
+		content_parse(message, content);
 }
 
 WireTable

@@ -32,6 +32,9 @@ typedef struct Content
 extern void content_open(const Received *message, Content *content);
 extern void content_parse(const Received *message, Content *content);
 
+/* The last step for a message that may have ended a process.  Parsing may do that, so a large body gets no payload. */
+extern void content_parse_if_small(const Received *message, Content *content);
+
 /* Add the message's content type and encoding to content->problem, if there is one. */
 extern void content_name_labels(const Received *message, Content *content);
 

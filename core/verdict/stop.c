@@ -77,15 +77,23 @@ stop_record(const Attempt *attempt, const char *error)
 	put_valid(&json, "error_context", verdict_store_error_site(attempt));
 	if (attempt->key != NULL)
 		put_valid(&json, "key", pnstrdup(VARDATA_ANY(attempt->key), VARSIZE_ANY_EXHDR(attempt->key)));
+	if (attempt->job->header.kind == JOB_PARK)
+		put_bool(&json, "suspect", true);
 	appendStringInfoChar(&json, '}');
 	stop_store_add(&attempt->job->header.consumer, attempt->job->header.generation, json.data);
 }
 
 /* A member of the record, or NULL. */
+static const WireField *
+member_of(const WireField *record, const char *name)
+{
+	return wire_table_find(&(WireTable){record->value.list.items, record->value.list.count}, name);
+}
+
 static char *
 text_of(const WireField *record, const char *name)
 {
-	const WireField *field = wire_table_find(&(WireTable){record->value.list.items, record->value.list.count}, name);
+	const WireField *field = member_of(record, name);
 
 	if (field == NULL || field->kind != WIRE_STRING)
 		return NULL;
@@ -102,6 +110,7 @@ read_skip(const WireField *record)
 
 	*skip = (Skip){pnstrdup(record->name, record->name_len), error != NULL ? error : "it was skipped",
 	               .site = text_of(record, "error_context")};
+	skip->suspect = member_of(record, "suspect") != NULL;
 	if (code != NULL && strlen(code) == 5)
 		skip->sqlerrcode = MAKE_SQLSTATE(code[0], code[1], code[2], code[3], code[4]);
 	if (key != NULL)

@@ -15,6 +15,7 @@ typedef struct Skip
 	int sqlerrcode;   /* 0: none */
 	const char *site; /* or NULL */
 	text *key;        /* as Attempt.key */
+	bool suspect;     /* as Copy.suspect */
 } Skip;
 
 /* Inside verdict_store_transact(): stop a queue's consumer before this message. */

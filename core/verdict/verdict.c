@@ -90,7 +90,7 @@ set_aside(const Attempt *attempt, CopyKind kind, const char *error)
 	copy.error = error;
 	copy.sqlerrcode = attempt->sqlerrcode;
 	copy.context = attempt->skip != NULL ? attempt->skip->site : verdict_store_error_site(attempt);
-	copy.suspect = attempt->job->header.kind == JOB_PARK;
+	copy.suspect = attempt->job->header.kind == JOB_PARK || (attempt->skip != NULL && attempt->skip->suspect);
 	copy.properties = failure_set_headers(copy_for_set_aside(copy.message, server_text_to_utf8(error)), copy.sqlerrcode,
 	                                      copy.context != NULL ? server_text_to_utf8(copy.context) : NULL);
 	copy_store_add(&copy);

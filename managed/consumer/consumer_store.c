@@ -1,6 +1,6 @@
 /*
  * consumer_store.c
- *		acemq-relay's side of consumer_store.h, move_store.h and crashes.h.
+ *		acemq-relay's side of consumer_store.h and move_store.h.
  *
  * Definitions and statistics are in consumers.c.
  */
@@ -10,7 +10,6 @@
 
 #include "consumers.h"
 #include "db/database.h"
-#include "host/crash_counts.h"
 #include "host/move_store.h"
 #include "host/verdict_store.h"
 
@@ -116,13 +115,3 @@ consumer_store_drop_spilled(int file)
 {
 	close(file);
 }
-
-/* ---- crashes: from outside they look like outages, which must cost a message nothing, so none is counted ---- */
-
-/* clang-format off */
-void crashes_open(void) {}
-void crashes_add(uint64 fingerprint) {}
-void crashes_forget(uint64 fingerprint) {}
-int crashes_of(uint64 fingerprint) { return 0; }
-uint64 crashes_batch_fingerprint(const pg_uuid_t *consumer) { return 1; }
-/* clang-format on */

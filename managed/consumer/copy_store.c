@@ -57,7 +57,10 @@ copy_store_add(const Copy *copy)
 	if (copy->kind == COPY_DEAD_LETTER || copy->kind == COPY_PARKED)
 	{
 		content_open(copy->message, &content);
-		content_parse(copy->message, &content);
+		if (copy->suspect)
+			content_parse_if_small(copy->message, &content);
+		else
+			content_parse(copy->message, &content);
 		message_append(message, copy->message, &(Content){.body = wire_bytes("")}, copy->queue, false);
 	}
 	add_statement((Statement){

@@ -47,6 +47,7 @@ static struct
 	const char *dbname;
 	PGconn *conn;
 	TimestampTz failed_at;
+	TimestampTz warned_of_crash_at;
 	TimestampTz kept_alive_at;
 	bool try_now;
 	char problem[ACEMQ_ERROR_TEXT]; /* of the current call */
@@ -115,6 +116,12 @@ database_hurry(void)
 	silence_s = HURRIED_SILENCE_S;
 }
 
+bool
+database_is_hurried(void)
+{
+	return silence_s == HURRIED_SILENCE_S;
+}
+
 /* Keep the first problem of a call.  Returns false. */
 static bool
 fail(const char *problem)
@@ -168,12 +175,22 @@ notice_doubts_commit(const PGresult *notice)
 	       strcmp(function, "SyncRepWaitForLSN") == 0;
 }
 
+bool
+notice_ends_server(const PGresult *notice)
+{
+	const char *function = PQresultErrorField(notice, PG_DIAG_SOURCE_FUNCTION);
+
+	return function != NULL && strcmp(function, "quickdie") == 0;
+}
+
 /* Between calls, libpq also takes the error that ends the session for a notice. */
 static void
 receive_notice(void *arg, const PGresult *notice)
 {
 	const char *severity = PQresultErrorField(notice, PG_DIAG_SEVERITY_NONLOCALIZED);
 
+	if (result_sqlerrcode(notice) == ERRCODE_CRASH_SHUTDOWN)
+		database.warned_of_crash_at = GetCurrentTimestamp();
 	if (notice_doubts_commit(notice) || (severity != NULL && strcmp(severity, "FATAL") == 0))
 		fail_with_result(notice);
 }
@@ -699,6 +716,12 @@ database_last_problem(TimestampTz *time)
 {
 	*time = database.failed_at;
 	return database.logged;
+}
+
+TimestampTz
+database_warned_of_crash_at(void)
+{
+	return database.warned_of_crash_at;
 }
 
 /* ---- notifications ---- */

@@ -25,6 +25,7 @@ extern void database_init(const char *dbname);
 extern void database_close(void);
 /* From now on no call waits longer than a few seconds.  Async-signal-safe. */
 extern void database_hurry(void);
+extern bool database_is_hurried(void);
 
 /*
  * Run one statement in a transaction of its own, connecting first if needed.
@@ -47,6 +48,8 @@ extern void database_try_now(void);
 
 /* Why and when a call last failed; "" and 0 if none has. */
 extern const char *database_last_problem(TimestampTz *time);
+/* When this connection last read that another backend has crashed; 0: never. */
+extern TimestampTz database_warned_of_crash_at(void);
 
 /*
  * A new connection in pipeline mode that does not block.  NULL: see database_connect_problem().
@@ -77,5 +80,7 @@ extern bool result_ends_session(const PGresult *error);
 extern bool result_is_passing(const PGresult *error);
 /* Does this notice say that a commit has not reached the synchronous standbys? */
 extern bool notice_doubts_commit(const PGresult *notice);
+/* Or that the server ends all its sessions at once, after a crash or for an immediate shutdown? */
+extern bool notice_ends_server(const PGresult *notice);
 
 #endif /* ACEMQ_DATABASE_H */

@@ -19,6 +19,7 @@
  * The calls commit without waiting for the disk, and the flush waits once for them
  * all.  Until that has succeeded on the same backend, no job counts as done.  If the
  * connection is lost, the jobs are run again, and their keys find the duplicates.
+ * If a handler was the cause, each of them then gets a round of its own, which shows whose it was.
  */
 #include "handlers.h"
 
@@ -29,6 +30,8 @@
 #include "base/text.h"
 #include "call.h"
 #include "catalog_checks.h"
+#include "host/crash_counts.h"
+#include "lost_session.h"
 #include "verdict/verdict.h"
 
 #define MAX_LOAD  16384
@@ -145,7 +148,8 @@ typedef struct Handler
 	bool wants_write;
 	bool begun;
 	bool recalled;
-	bool lost_calls; /* the connection has ended in a round */
+	LossCause loss; /* of a connection that has ended in a round */
+	LostSession lost;
 
 	bool may_prepare;       /* a round has shown that there is no pooler, and no handler has dropped our statements */
 	bool has_lost_prepared; /* a handler has done that at some time */
@@ -182,8 +186,11 @@ handler_load(const void *self)
 static void
 receive_notice(void *arg, const PGresult *notice)
 {
+	Handler *process = arg;
+
 	if (notice_doubts_commit(notice))
-		((Handler *) arg)->round.outcome = ROUND_REPEAT;
+		process->round.outcome = ROUND_REPEAT;
+	process->lost.was_warned |= notice_ends_server(notice);
 }
 
 static bool
@@ -248,6 +255,19 @@ report_error(Handler *process, const char *error)
 	text_reason(process->report.error, sizeof(process->report.error), error, strlen(error));
 }
 
+/* Before its first call and after its last, a round runs no handler. */
+static void
+note_loss(Handler *process)
+{
+	const Round *round = &process->round;
+
+	process->loss = round->opened && round->syncs == 0 ? LOSS_UNEXPLAINED : LOSS_BY_OUTAGE;
+	process->lost.server = round->server;
+	process->lost.began_at = round->began_at;
+	process->lost.sent_at = round->sent_at;
+	process->lost.lost_at = GetCurrentTimestamp();
+}
+
 /* The running calls may or may not have committed. */
 static void
 lose_connection(Handler *process, const char *reason)
@@ -255,7 +275,7 @@ lose_connection(Handler *process, const char *reason)
 	if (process->round.running && !process->round.is_outdated)
 	{
 		report_error(process, reason);
-		process->lost_calls = true;
+		note_loss(process);
 		for (int i = process->taken; i < process->sent; i++)
 			process->jobs[i]->job.redelivered = true;
 	}
@@ -495,7 +515,11 @@ pump(Handler *process)
 			continue;
 		round->alive_at = GetCurrentTimestamp();
 		if (PQresultStatus(result) == PGRES_FATAL_ERROR && result_ends_session(result))
+		{
+			/* An error of libpq or of a pooler names no function. */
+			process->lost.was_told = PQresultErrorField(result, PG_DIAG_SOURCE_FUNCTION) != NULL;
 			lose_connection(process, PQresultErrorMessage(result));
+		}
 		else if (PQresultStatus(result) == PGRES_PIPELINE_SYNC)
 		{
 			if (++round->syncs == 2)
@@ -520,7 +544,9 @@ handler_has_ended(void *self)
 	if (process->conn != NULL)
 		pump(process);
 	MemoryContextSwitchTo(caller);
-	return process->conn == NULL;
+	if (process->loss == LOSS_UNEXPLAINED)
+		process->loss = lost_session_explain(&process->lost);
+	return process->conn == NULL && process->loss != LOSS_UNEXPLAINED;
 }
 
 /* The result of the next attempt that has a verdict. */
@@ -547,6 +573,26 @@ carry_out(Handler *process, JobResult *result)
 	}
 }
 
+/*
+ * The result of the next job of a round that was lost.  The round counts as one crash, and that counts against a
+ * message only if it was alone.  The pause lets other messages pass.
+ */
+static void
+take_lost_job(Handler *process, JobResult *result)
+{
+	*result = (JobResult){.status = JOB_NOT_RUN, .delay_us = (int64) OUTAGE_PAUSE_MS * 1000};
+	if (process->loss != LOSS_BY_HANDLER)
+		return;
+	process->jobs[process->taken]->was_lost = true;
+	if (process->sent > 1)
+		result->batch_limit = 1;
+	if (process->taken == 0)
+	{
+		result->status = JOB_CRASHED;
+		strlcpy(result->error, process->report.error, sizeof(result->error));
+	}
+}
+
 static const JobResult *
 handler_take_result(void *self, Delivery **delivery)
 {
@@ -563,13 +609,12 @@ handler_take_result(void *self, Delivery **delivery)
 		process->report.absorbed = 0;
 		return &result;
 	}
+	if (process->loss == LOSS_UNEXPLAINED)
+		return NULL;
 	if (round->next_call < round->decided)
 		carry_out(process, &result);
-	else if (process->lost_calls && process->taken < process->sent)
-	{
-		/* If its handler has ended the backend, it will do so again.  The pause lets other messages pass. */
-		result = (JobResult){.status = JOB_NOT_RUN, .delay_us = (int64) OUTAGE_PAUSE_MS * 1000};
-	}
+	else if (process->loss != LOSS_NONE && process->taken < process->sent)
+		take_lost_job(process, &result);
 	else if (process->recalled)
 		result = (JobResult){.status = JOB_NOT_RUN};
 	else
@@ -595,6 +640,13 @@ handler_take_result(void *self, Delivery **delivery)
 
 /* ---- the beginning of a round ---- */
 
+/* A message that was delivered again is known only by its count. */
+static bool
+is_suspect(const Delivery *delivery)
+{
+	return delivery->was_lost || crashes_of(delivery->job.fingerprint) > 0;
+}
+
 /* Prepare one more call, unless the round is full, or the next job needs none.  Such a job has a round of its own. */
 static void
 plan_call(Handler *process)
@@ -604,6 +656,8 @@ plan_call(Handler *process)
 
 	round->is_planned = process->sent >= Min(process->assigned, round->max_jobs) || round->ncalls >= process->window ||
 	                    round->bytes >= JOB_BATCH_BYTES;
+	if (!round->is_planned && round->ncalls > 0)
+		round->is_planned = is_suspect(process->jobs[0]) || is_suspect(process->jobs[process->sent]);
 	if (round->is_planned)
 		return;
 	call_prepare(call, &process->jobs[process->sent], process->assigned - process->sent,
@@ -845,6 +899,8 @@ handler_send(void *self, int wake_every)
 	Handler *process = self;
 	TimestampTz now = GetCurrentTimestamp();
 
+	if (process->loss == LOSS_UNEXPLAINED)
+		return;
 	if (process->round.running && now >= process->round.watch_at)
 		watch(process);
 	else if (!process->round.running && process->recalled)

@@ -168,7 +168,6 @@ def test_a_stream_stops_at_the_bad_message_and_goes_on_from_it(db):
     assert handled(db) == list(range(100))
 
 
-@pytest.mark.extension_only("acemq-relay cannot tell a crash from an outage, so it blames no message")
 def test_only_the_message_that_ends_the_process_is_parked(db):
     consume_at_once(db, numbered(range(40)), f"IF {BAD.format(17)} THEN PERFORM pg_terminate_backend(pg_backend_pid());"
                                              " PERFORM pg_sleep(60); END IF;")
@@ -239,7 +238,6 @@ def test_a_wrong_definition_is_refused(db, function, options, sqlstate):
     assert raised.value.pgcode == sqlstate and raised.value.diag.message_hint
 
 
-@pytest.mark.extension_only("acemq-relay cannot tell a crash from an outage, so it blames no message")
 @pytest.mark.long_only
 def test_a_batch_that_ends_the_server_comes_back_one_by_one(broker):
     with own_server(broker, fsync="off") as db:

@@ -212,7 +212,6 @@ def test_lookups_use_indexes_and_a_bulk_retry_keeps_its_memory(db, long_run):
     assert used[-1] - used[1] < 100_000 and scans < 100
 
 
-@pytest.mark.extension_only("acemq-relay cannot tell a crash from an outage, so it blames no message")
 def test_a_message_that_ends_its_process_is_a_row(db):
     consume_to_table(db, "PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9);")
     publish_numbers(db, [1])

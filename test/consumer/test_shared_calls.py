@@ -219,7 +219,6 @@ def test_a_stream_stops_at_the_bad_message_and_goes_on_from_it(db):
 
 
 @long_only
-@pytest.mark.extension_only("acemq-relay cannot tell a crash from an outage, so it blames no message")
 def test_only_the_message_that_ends_the_process_is_parked(db):
     share(db, f"PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(60) WHERE {N} = 17;")
     at_once(db, range(1, 41))

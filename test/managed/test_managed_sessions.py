@@ -252,7 +252,7 @@ def test_a_handler_that_ends_its_backend_lets_other_messages_pass(plain, vhost):
     with relay(plain):
         publish_numbers(plain, range(10))
         # A call that committed just before the session ended is repeated, and then counts as a duplicate.
-        eventually(lambda: plain.value("SELECT acked + duplicates = 9 AND in_flight = 1 FROM acemq.consumers"))
+        eventually(lambda: plain.value("SELECT acked + duplicates = 9 AND parked = 1 FROM acemq.consumers"))
         assert sorted(await_numbers(plain, 9)) == list(range(1, 10))
 
 

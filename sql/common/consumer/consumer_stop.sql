@@ -4,7 +4,7 @@
 -- process of acemq-relay begins another call, however long ago it has read the definitions.
 --
 --   stopped   problem, and what core/verdict/stop.c needs for a skip: message, a name by which
---             it is recognized, error, error_code, error_context and key
+--             it is recognized, error, error_code, error_context, key and suspect
 --   skips     such records by the names of their messages.  There can be several, because
 --             another message may stop the consumer before a skipped one has come again
 --
