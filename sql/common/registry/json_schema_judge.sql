@@ -161,6 +161,9 @@ BEGIN
         numbers := ARRAY(SELECT jsonb_array_elements(rule)::integer);
     WHEN 'anyOf', 'oneOf' THEN
         numbers := acemq._json_candidates(nodes, rule, v);
+        IF cardinality(numbers) > 1 THEN
+            numbers := acemq._json_unrefuted(paths, measured_above, numbers, v);
+        END IF;
     WHEN 'not' THEN
         numbers := ARRAY[rule::integer];
         is_collecting := false;
@@ -168,6 +171,7 @@ BEGIN
         numbers := ARRAY(SELECT child::integer FROM jsonb_each(rule) d (name, child) WHERE jsonb_exists(v, name));
     END CASE;
 
+    -- The only branch that is left must fit.  That is no trial, and so needs no second judgement.
     IF keyword = 'allOf' OR keyword IN ('anyOf', 'oneOf') AND cardinality(numbers) = 1 THEN
         RETURN acemq._json_judge_all(nodes, paths, measured_above, keyword, numbers, is_collecting,
                                      v, place, findings);

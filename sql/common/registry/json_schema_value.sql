@@ -120,6 +120,22 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._json_candidates IS 'internal: the branches of a union that a value may fit';
 
+CREATE OR REPLACE FUNCTION acemq._json_unrefuted(paths jsonpath[], measured_above integer,
+                                                 numbers integer[], v jsonb)
+    RETURNS integer[] LANGUAGE plpgsql STABLE
+AS $$
+DECLARE
+    number integer;
+    unrefuted integer[] := ARRAY[]::integer[];
+BEGIN
+    FOREACH number IN ARRAY numbers LOOP
+        CONTINUE WHEN NOT acemq._json_passes(paths[number + 1], measured_above, v, true);
+        unrefuted := unrefuted || number;
+    END LOOP;
+    RETURN unrefuted;
+END $$;
+COMMENT ON FUNCTION acemq._json_unrefuted IS 'internal: the nodes whose paths do not rule a value out';
+
 CREATE OR REPLACE FUNCTION acemq._json_step(name text) RETURNS text LANGUAGE sql STABLE AS $$
     SELECT '.' || CASE WHEN length(name) <= 100 AND name ~ '^[A-Za-z_][A-Za-z_0-9]*$' THEN name  -- line_2
                        ELSE to_json(left(name, 100))::text END
