@@ -47,6 +47,7 @@ class Load(threading.Thread):
 
 
 @pytest.mark.quick
+@pytest.mark.both_installs
 def test_broker_stopped_under_load(db, broker, queue, long_run, capsys):
     """Stopped for five minutes with --long, for fifteen seconds otherwise."""
     ledger = Ledger()
@@ -150,6 +151,7 @@ def test_memory_alarm(db, broker, queue):
     assert db.status()["failed"] == 0
 
 
+@pytest.mark.long_only
 def test_worker_terminated(db, queue):
     """Killed in the middle of a backlog, five times: a new worker takes over, nothing is lost."""
     ledger = Ledger()

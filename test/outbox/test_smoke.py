@@ -58,6 +58,7 @@ def test_payload_types(db, queue, expression, payload, content_type, body):
         "list": ["l", "S", "V"], "nested": {"deep": {"er": "t"}}}
 
 
+@pytest.mark.both_installs
 def test_every_option(db, queue):
     """What the caller asks for is on the wire, in the property or header where the family puts it."""
     message_id = db.value("""
