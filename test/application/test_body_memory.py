@@ -30,9 +30,11 @@ def peak(session):
         return int(re.search(r"VmHWM:\s*(\d+)", status.read())[1]) * 1024
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("call", [CALLS[0]] + [pytest.param(call, marks=pytest.mark.long_only) for call in CALLS[1:]],
                          ids=lambda call: call.split("(")[0])
+@pytest.mark.sampled
 def test_a_new_session_needs_a_few_copies_of_a_body(offline, call):
     if offline.cluster.sanitized:
         pytest.skip("AddressSanitizer keeps freed memory")

@@ -112,6 +112,7 @@ def test_fsgroup_may_open_the_password_file_in_the_data_directory(db, broker):
         os.chmod(db.cluster.data, 0o700)
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.needs_root
 @pytest.mark.parametrize("mode, owner", [(0o644, 0), (0o660, 0), (0o640, -1)])
 def test_a_more_open_password_file_is_refused(db, broker, mode, owner):
@@ -119,6 +120,7 @@ def test_a_more_open_password_file_is_refused(db, broker, mode, owner):
     await_error(db, "or 0640 if it is root's")
 
 
+@pytest.mark.long_only
 def test_password_files_from_editors(db, broker):
     use_password_file(db, f"{broker.password}\r\n".encode("utf-8-sig"))
     assert_relays(db, db.vhost)
@@ -138,6 +140,7 @@ def test_a_password_file_that_cannot_be_read_is_named(db):
         await_error(db, f'"{path}"')
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("scheme, setting", [("amqp", "password_file"), ("amqps", "tls_ca_file")])
 def test_a_fifo_in_place_of_a_file(db, scheme, setting):
     """Nobody waits for its other end."""

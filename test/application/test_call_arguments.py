@@ -84,6 +84,7 @@ def test_bytes_that_arrive_as_hex_digits_are_refused_unless_the_type_is_text(off
         *(payload.encode() for payload, _ in texts), b"II*\0"]
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("claim_check_threshold", [-1, 0])
 def test_a_different_message_under_a_used_id_warns(offline, claim_check_threshold):
     offline.configure(claim_check_threshold=claim_check_threshold)

@@ -144,6 +144,7 @@ def test_no_function_depends_on_standard_conforming_strings(offline):
           AND NOT coalesce(proconfig, '{}') @> '{standard_conforming_strings=on}'""") == []
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("settings", [{}, UNUSUAL], ids=["usual", "unusual"])
 def test_a_row_change_reads_the_same(db, settings):
     db.sql("""CREATE TYPE pair AS (names regclass[], n float4);

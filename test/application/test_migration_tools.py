@@ -6,6 +6,7 @@ import pytest
 from consuming import call, role
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("it tests how CREATE EXTENSION is run and dumped")
 def test_an_empty_schema_of_a_superuser_is_adopted(offline):
     offline.sql("DROP EXTENSION acemq; CREATE SCHEMA acemq; GRANT USAGE ON SCHEMA acemq TO PUBLIC")

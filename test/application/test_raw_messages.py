@@ -3,6 +3,8 @@
 import gzip
 import json
 
+import pytest
+
 from checks import await_until
 from consuming import WAIT, call, consume, publish, role
 from failures import error_of
@@ -84,6 +86,7 @@ def test_it_holds_the_lane_of_its_exchange_until_it_is_retired(db):
     assert "user_id" in await_until(lambda: db.sql("SELECT last_error FROM acemq.outbox_retired"), WAIT)[0][0]
 
 
+@pytest.mark.long_only
 def test_bad_input_fails_at_the_call(db):
     def refused(code, name, *properties, **options):
         error = error_of(add, db, *properties, **options)

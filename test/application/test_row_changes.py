@@ -55,6 +55,7 @@ def test_events_on_the_wire_from_a_role_without_privileges(db):
     assert {m.headers["ordering-key"] for m in messages} == {"public.t"}
 
 
+@pytest.mark.long_only
 def test_columns_without_equality_and_changing_columns(db):
     db.vhost.declare("q", exchange="changes")
     table = '"a ""T"""'
@@ -80,6 +81,7 @@ def test_prefix_and_omitted_columns(offline):
         offline.sql("DELETE FROM t")
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.both_installs
 @pytest.mark.parametrize("secrets", [1, 200])
 def test_only_the_listed_columns_are_sent(offline, secrets):

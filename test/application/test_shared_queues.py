@@ -26,6 +26,7 @@ def second_database(cluster, vhost, settings):
         yield database
 
 
+@pytest.mark.long_only
 def test_the_log_and_both_doctors_name_the_other_database(db, cluster, relay_settings):
     consume(db)
     mark = cluster.log_mark()

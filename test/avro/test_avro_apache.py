@@ -10,6 +10,7 @@ import avro.compatibility
 import avro.errors
 import avro.io
 import avro.schema
+import pytest
 
 from avro_support import Generator, Schema, as_json
 
@@ -41,6 +42,7 @@ def accepted(problems):
     return all(re.search("rounding large values|unless they are UTF-8", problem) for _, _, problem in problems)
 
 
+@pytest.mark.long_only
 def test_values_agree_in_both_directions(database, long_run):
     for seed in range(3000 if long_run else 200):
         generator = Generator(random.Random(seed))

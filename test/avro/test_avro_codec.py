@@ -21,6 +21,7 @@ MAP = {"type": "map", "values": "int"}
 LIST = record("List", next=["null", "List"])
 
 
+@pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("settings", [
     "SET TimeZone = UTC",
     "SET DateStyle = 'German'; SET TimeZone = 'Europe/Amsterdam'; SET bytea_output = escape; SET search_path = ''",
@@ -208,6 +209,7 @@ def test_size_and_work_are_bounded(database, request):
             call()
 
 
+@pytest.mark.long_only(except_every=6)
 @pytest.mark.parametrize("max_payload_size", ["128MB", "256kB", "1kB"])
 @pytest.mark.parametrize("name", ["quantity", "x" * 1000], ids=["short", "long"])
 def test_what_can_be_encoded_can_be_decoded(database, request, max_payload_size, name):
@@ -247,6 +249,7 @@ def test_cancel(database, request):
             database.sql(f"SET LOCAL statement_timeout = 20; SELECT acemq.{call}", (argument,))
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("encoding", ["UTF8", "LATIN1", "SQL_ASCII"])
 def test_names_with_escapes(cluster, encoding):
     size = {"type": "enum", "name": "E", "symbols": ["klein", "groß", "a\\b"]}
@@ -257,6 +260,7 @@ def test_names_with_escapes(cluster, encoding):
         assert cursor.fetchall() == [({"größe": "groß", "maß": "groß", "r": {"ü": "a\\b"}},)]
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("encoding", ["LATIN1", "SQL_ASCII"])
 def test_the_wire_has_utf8_in_any_database(cluster, encoding):
     with cluster.encoded_database("avro_encoded", encoding) as cursor:
@@ -267,6 +271,7 @@ def test_the_wire_has_utf8_in_any_database(cluster, encoding):
         assert cursor.fetchall() == [("0000000001" "0204c3a90200" "02ff", {"m": {"é": 1}, "b": "\\xff"})]
 
 
+@pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("encoding", ["UTF8", "LATIN1", "WIN1252", "EUC_JP", "SQL_ASCII"])
 def test_escapes_that_the_encoding_lacks(cluster, encoding):
     text = "it\u2019s \u65e5\U0001f600 \\u2019 \xe9"

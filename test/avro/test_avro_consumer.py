@@ -78,6 +78,7 @@ def test_a_jsonb_handlers_message_is_parked_until_its_schema_is_imported(db):
     await_until(lambda: (1,) in db.sql("TABLE got"), 60, "the running handler finds the schema")
 
 
+@pytest.mark.long_only
 def test_a_message_whose_jsonb_exceeds_the_body_limit_arrives(db):
     line = {"order_line_number": 1, "quantity_ordered": 2, "warehouse_location": "A-1", "unit_price_in_cents": 1990}
     schema = Schema(db, array(record(**{key: "string" if value == "A-1" else "int" for key, value in line.items()})))

@@ -205,6 +205,7 @@ def check_read(sent, reader, value):
                 check_read(sent.content[field.identity], field.type, value[field.name])
 
 
+@pytest.mark.long_only
 def test_decoding_and_encoding_again_keeps_value_and_record(database, long_run):
     seen = collections.Counter()
     for seed in range(5000 if long_run else 300):
@@ -253,6 +254,7 @@ def test_a_reader_that_a_level_accepts_gets_the_value(database, long_run):
     assert min(seen[outcome] for outcome in ("refused", "backward", "forward")) >= 20, seen
 
 
+@pytest.mark.long_only
 def test_a_change_that_a_level_accepts_keeps_the_record_of_a_value(database, long_run):
     """A payload of one version, or a producer's value without "@type", is the same record in the other, or fails."""
     seen = collections.Counter()

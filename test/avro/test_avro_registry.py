@@ -121,6 +121,7 @@ def test_comments(database):
     assert database.value("SELECT acemq.avro_decode(acemq.avro_encode('comments', '{}'))") == {"a": '"http://x/*y*/\\'}
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("field_type, accepted", [("int", True), ("boolean", False)])
 def test_memory_does_not_grow_with_the_versions(database, long_run, field_type, accepted):
     def peak_megabytes():
@@ -228,6 +229,7 @@ def test_a_session_sees_the_changes_of_others(database):
         assert encoded() == old.frame + b"\0"
 
 
+@pytest.mark.long_only
 def test_levels_are_dumped_and_restored(cluster, database):
     subject = Schema(database, "long").subject
     database.sql(SET_LEVEL, (subject, "backward"))
@@ -240,6 +242,7 @@ def test_levels_are_dumped_and_restored(cluster, database):
             Schema(restored, "int", subject)
 
 
+@pytest.mark.long_only
 def test_a_standby_follows_new_versions(cluster, database, request):
     def encoded():
         return bytes(fetch(session, "SELECT acemq.avro_encode(%s, '0')", (old.subject,))[0][0])

@@ -29,6 +29,7 @@ def fields(**aliases):
                                   for name, names in aliases.items()]}
 
 
+@pytest.mark.long_only(except_every=13)
 @pytest.mark.parametrize("union, data, value", [
     ([PLACED, CANCELLED], b"\x02\x0e", {"@type": "shop.Cancelled", "id": 7}),
     ([PLACED, CANCELLED], b"\x00\x0e", {"id": 7}),

@@ -26,6 +26,7 @@ def answer(cursor, query, params=None):
     return bytes(value) if isinstance(value, memoryview) else value
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.extension_only("the plain install needs a database in UTF-8")
 @pytest.mark.parametrize("encoding", ["LATIN1", "EUC_JP", "SQL_ASCII"])
 def test_other_encodings(cluster, encoding):
@@ -49,6 +50,7 @@ def test_other_encodings(cluster, encoding):
         assert answer(cursor, "SELECT acemq.claim_check_purge('0')") == 1, "the message's payload is kept"
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("end, held", [("COMMIT PREPARED", b"payload"), ("ROLLBACK PREPARED", None)])
 @pytest.mark.usefixtures("two_phase")
 def test_two_phases(store, end, held):
@@ -71,6 +73,7 @@ def test_two_phases(store, end, held):
     assert store.value("SELECT count(*) FROM acemq.claim_check") == (2 if held else 0)
 
 
+@pytest.mark.long_only
 def test_standby(store):
     """A standby reads what has arrived there, and writes nothing."""
     large = os.urandom(300_000)
@@ -91,6 +94,7 @@ def test_standby(store):
         standby.destroy()
 
 
+@pytest.mark.long_only
 def test_standby_that_lags(store):
     """A payload that is not there yet is no reason to give up on the message; a body without a key is one."""
     standby = Cluster()
@@ -113,6 +117,7 @@ def test_standby_that_lags(store):
         standby.destroy()
 
 
+@pytest.mark.long_only
 def test_large_payload(store, long_run):
     """Over every limit of a message; more of it with --long."""
     size = 200_000_000 if long_run else 40_000_000

@@ -43,6 +43,7 @@ def payloads(db):
     return dict(db.sql("SELECT rtrim(key, '0123456789'), count(*) FROM acemq.claim_check GROUP BY 1"))
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_expired_rows_go_while_paused_and_needed_ones_stay(db):
     db.sql("SELECT acemq.relay_pause()")
@@ -76,6 +77,7 @@ def test_expired_rows_go_while_paused_and_needed_ones_stay(db):
                   " WHERE created_at < now() - interval '1 h'") == [("young",)]
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("outbox_retention", ["0", pytest.param("1h", marks=pytest.mark.long_only)])
 def test_the_age_of_a_payload_counts_from_when_its_message_was_sent(db, outbox_retention):
@@ -187,6 +189,7 @@ class Purge:
         return next(count for count in range(1, 100) if not self.step())
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("seed", range(3))
 def test_no_needed_payload_is_deleted_while_messages_move(unserved, seed):
     """Between any two batches, dead letters are retried, messages are added, and payloads are locked and released."""

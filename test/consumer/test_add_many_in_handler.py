@@ -7,6 +7,7 @@ from consuming import WAIT, call, consume, publish, role
 pytestmark = pytest.mark.both_installs
 
 
+@pytest.mark.long_only
 def test_each_message_inherits_the_ids_and_the_trace(db):
     db.vhost.declare("out")
     with role(db, "consumer", "producer") as producer:

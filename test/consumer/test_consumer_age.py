@@ -39,6 +39,7 @@ def test_an_external_relay_sends_the_due_time(db):
         "due": 1577923200000, "ordinary": None}
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("restart", ["replay('q.dlq')", "resend('q.dlq', 'm1')", "resend('q.dlq', 'm1', '2')"])
 @pytest.mark.extension_only("replay needs the extension")
 def test_a_replayed_message_keeps_its_retries(db, restart):
@@ -73,6 +74,7 @@ def test_a_due_time_or_restart_that_is_old_or_unreadable_saves_no_message(db):
     await_consumer(db, dead_lettered=len(cases), retried=0)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.both_installs
 @pytest.mark.parametrize("verdict, message_id", [("postpone('1 day')", "m1"), ("retry()", None)])
 def test_an_operator_discards_a_message_that_waits_for_its_consumer(db, verdict, message_id):

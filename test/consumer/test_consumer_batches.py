@@ -71,6 +71,7 @@ def set_aside(db, queue, count):
     return [json.loads(message.body)["n"] for message in messages], messages[0].headers["x-acemq-error"]
 
 
+@pytest.mark.long_only
 def test_what_has_arrived_comes_in_order_and_in_batches(db):
     consume_at_once(db, numbered(range(100)), "PERFORM acemq.outbox_add('', 'out', '1');", batch_size=40, prefetch=200)
     db.vhost.declare("out")
@@ -140,6 +141,7 @@ def test_when_every_message_fails_few_calls_are_wasted(db):
     assert calls(db) < 720
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_order_by_key_holds_through_retries(db):
     db.vhost.declare("q")
@@ -191,6 +193,7 @@ def test_a_migration_repeats_the_whole_batch(db):
     assert handled(db) == list(range(10)) and db.sql("SELECT DISTINCT amount FROM account") == [(3000,)]
 
 
+@pytest.mark.long_only
 def test_a_batch_is_bounded_in_bytes(db):
     consume_at_once(db, [({"n": n, "text": "x" * 1_000_000}, {}) for n in range(12)])
     await_consumer(db, acked=13, unkeyed=12)
@@ -223,6 +226,7 @@ def test_payloads_and_changing_between_one_and_many(db):
     assert await_effects(db, 1)[0]["payload"] == {"n": 2}
 
 
+@pytest.mark.long_only(except_every=7)
 @pytest.mark.extension_only("streams need the extension", cases=["options4"])
 @pytest.mark.parametrize("function, options, sqlstate", [
     ("many", {"batch_size": 0}, "22023"), ("many", {"batch_size": 10_001}, "22023"),

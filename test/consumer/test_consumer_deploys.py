@@ -51,6 +51,7 @@ def test_a_variable_follows_a_columns_new_scale(db, statements):
     assert db.value("SELECT amount::text FROM account") == "1.2345"
 
 
+@pytest.mark.long_only
 def test_temporary_tables_and_maintenance_replace_no_process(db):
     db.sql(ACCOUNT + "CREATE TABLE pids (pid int); CREATE MATERIALIZED VIEW copy AS TABLE account;"
            "CREATE UNIQUE INDEX ON copy (id)")
@@ -185,6 +186,7 @@ def test_a_lock_wait_costs_no_attempt(db, lock_timeout, timeout, migration):
         assert_undisturbed(db, 20)
 
 
+@pytest.mark.long_only
 def test_a_failing_message_ends_although_every_call_overlaps_ddl(db):
     consume(db, """DECLARE before bigint := (SELECT count(*) FROM pg_views); BEGIN
                        WHILE (SELECT count(*) FROM pg_views) < before + 2 LOOP PERFORM pg_sleep(0.005); END LOOP;

@@ -13,6 +13,7 @@ def assert_has(row, **expected):
     assert {name: row[name] for name in expected} == expected
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_the_envelope_and_its_fallbacks(db):
     db.vhost.declare("q", "orders")
@@ -57,6 +58,7 @@ def test_a_sql_handler_of_jsonb_gets_json_only(db):
     assert db.sql("TABLE seen") == [(1,)] * 6
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_claim_checks_are_redeemed(db):
     """CLAIM-002, with the table as the store."""
@@ -73,6 +75,7 @@ def test_claim_checks_are_redeemed(db):
     await_consumer(db, duplicates=1, parked=1)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_added_messages_inherit_the_context(db):
     db.vhost.declare("out")
@@ -86,6 +89,7 @@ def test_added_messages_inherit_the_context(db):
     assert not {"traceparent", "x-acemq-causation"} & third.keys()
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_duplicates_are_acknowledged_and_logged(db):
     """IDEM-001."""
@@ -103,6 +107,7 @@ def test_duplicates_are_acknowledged_and_logged(db):
     await_consumer(db, acked=3, duplicates=3)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_copies_handled_at_once_have_one_effect(db):
     consume(db, "PERFORM pg_sleep(0.01);", concurrency=3, prefetch=1)

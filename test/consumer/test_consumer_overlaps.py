@@ -138,6 +138,7 @@ def assert_all_in_cents(outcomes):
 
 @pytest.mark.parametrize("reach", FUNCTIONS)
 @pytest.mark.long_only
+@pytest.mark.sampled
 def test_a_function_changes(db, reach, long_run):
     definition, others, statement = FUNCTIONS[reach]
     old, new = definition.format(price=30), definition.format(price=3000)
@@ -180,6 +181,7 @@ OTHERS = {
 }
 
 
+@pytest.mark.long_only
 def test_other_changes(db):
     db.vhost.declare("q")
     assert_all_in_cents({name: migrate_under_a_call(db, *case, "commit", "repeatable read", "jsonb")
@@ -202,6 +204,7 @@ def test_what_cannot_concern_a_call_does_not_repeat_it(db, cluster):
     assert calls(db) == 1
 
 
+@pytest.mark.long_only
 def test_failed_calls_do_not_use_up_the_repeats_of_old_code(db):
     db.sql("CREATE TABLE account (amount int); CREATE FUNCTION price() RETURNS int RETURN 30")
     consume(db, """DECLARE v int := price(); BEGIN
@@ -225,6 +228,7 @@ def test_failed_calls_do_not_use_up_the_repeats_of_old_code(db):
     assert db.sql("TABLE account") == [(3000,)]
 
 
+@pytest.mark.long_only
 def test_constant_ddl_stops_no_consumer_and_is_reported(db):
     db.sql("CREATE FUNCTION churn() RETURNS int RETURN 0; CREATE SEQUENCE versions")
     consume(db, """DECLARE before bigint := (SELECT last_value FROM versions); BEGIN

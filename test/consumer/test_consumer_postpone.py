@@ -46,6 +46,7 @@ def test_it_waits_for_a_row_without_spending_its_only_attempt(db, kind, meanwhil
     assert db.vhost.count("out") == 3, "what the postponed calls added was rolled back"
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("kind", ["unordered", "ordered"])
 def test_the_delay_is_kept_and_failures_count_as_before(db, kind):
     start(db, kind, """IF currval('calls') IN (1, 3) THEN RETURN acemq.postpone('0.5 s'); END IF;
@@ -68,6 +69,7 @@ def test_a_long_delay_waits_in_the_outbox_and_survives_a_crash(db):
     assert eventually(lambda: db.sql(due)) == [(6 + 366 * 24 - 1,)]
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.extension_only("streams need the extension", cases=["stream"])
 @pytest.mark.parametrize("kind", KINDS)
 def test_give_up_after_ends_it(db, kind):
@@ -86,6 +88,7 @@ def test_its_expiration_ends_it(db):
         "it would expire before its next attempt: the handler postponed it")
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.extension_only("streams need the extension", cases=["stream"])
 @pytest.mark.parametrize("kind", ["ordered", "stream"])
 def test_a_message_is_held_for_ten_minutes_at_most(db, kind):

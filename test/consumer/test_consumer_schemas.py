@@ -133,6 +133,7 @@ def test_the_header_of_a_reply_does_not_excuse_an_event(db):
     assert db.sql("SELECT message_id FROM acemq.dead_letters") == [("event",)]
 
 
+@pytest.mark.long_only
 def test_a_running_consumer_follows_the_registry_at_once(db):
     with role(db, "consumer") as name:
         consume(db, run_as=name)
@@ -147,6 +148,7 @@ def test_a_running_consumer_follows_the_registry_at_once(db):
         call(db, "consumer_drop", "q")
 
 
+@pytest.mark.long_only
 def test_a_reply_is_not_checked_against_the_schema_of_its_request(db):
     db.vhost.declare("answers")
     consume(db, queue="answers", declare=False)
@@ -179,6 +181,7 @@ def test_a_reply_is_marked_although_the_responder_has_no_schema(db):
     assert db.vhost.get("answers").headers["acemq-is-reply"] == "true"
 
 
+@pytest.mark.long_only
 def test_a_reply_of_a_library_is_known_by_the_queue_that_the_request_named(db):
     """The library for .NET repeats the request's type, and marks nothing.  So does a handler that sends a follow-up."""
     db.vhost.declare("requests")
@@ -197,6 +200,7 @@ def test_a_reply_of_a_library_is_known_by_the_queue_that_the_request_named(db):
     await_consumer(db, "q", rejected=1)
 
 
+@pytest.mark.long_only
 def test_only_the_first_step_of_a_slip_is_checked(db):
     first = [{"x-acemq-route": "a,b", "x-acemq-route-position": 0}, {"x-acemq-route-position": "x"},
              {"acemq-routing-slip": '{"steps": [{"routingKey": "q"}], "done": []}'},
@@ -244,6 +248,7 @@ STREAM = pytest.param("none", {"stream_offset": "first"}, id="stream",
                       marks=pytest.mark.extension_only("the plain SQL install has no stream readers"))
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("level, options", [
     pytest.param("none", {"ordered_by": "payload:order"}, marks=pytest.mark.long_only),
     ("full", {"on_error": "stop"}), STREAM])
@@ -284,6 +289,7 @@ def test_an_open_registration_blocks_no_consumer_and_none_misses_it(db):
     assert calls(db) == 0
 
 
+@pytest.mark.long_only
 def test_calls_that_share_a_transaction_never_see_an_invalid_payload(db):
     db.vhost.declare("q")
     db.sql("CREATE SEQUENCE invalid_calls")

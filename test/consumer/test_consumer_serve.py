@@ -32,6 +32,7 @@ def test_a_reply_is_matched_by_property_or_header(db):
     assert len(effects(db)) == 2
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("returns, literal, body, content_type", [
     ("json", '{"b":1,  "a":2}', b'{"b":1,  "a":2}', "application/json"),
     ("bytea", "\\x00ff", b"\x00\xff", "application/octet-stream")])
@@ -42,6 +43,7 @@ def test_other_result_types_keep_their_bytes(db, returns, literal, body, content
     assert (reply.body, reply.properties.content_type) == (body, content_type)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_the_last_failure_is_answered_and_rejected(db):
     """The responder of RR-004."""

@@ -134,6 +134,7 @@ def test_repeats_are_bounded(db):
     assert errors(db, 1) == ["serialization_failure"] and calls(db) > 1
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_broken_consumer_stops_and_recovers_by_itself(db):
     with role(db) as name:
@@ -168,6 +169,7 @@ def test_a_read_only_database_stops_the_consumer_until_it_is_writable(db):
     assert_clean(db)
 
 
+@pytest.mark.long_only
 def test_the_handler_is_replaced_under_load(db):
     """A call that overlaps a replacement is repeated in a new process, which needs some time before the next one."""
     consume(db, "PERFORM pg_sleep(0.001);", concurrency=2)

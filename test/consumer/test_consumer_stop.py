@@ -61,6 +61,7 @@ def test_no_later_message_of_its_key_takes_effect_first(db):
     await_clean_doctor(db)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("options", [pytest.param({}, marks=pytest.mark.long_only), ORDERED], ids=str)
 def test_a_skip_makes_that_one_message_a_dead_letter(db, options):
     """It does so although the handler would accept the message by now."""
@@ -95,6 +96,7 @@ def test_a_skip_spares_equal_messages_without_an_id(db):
     assert_clean(db)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("options", [{}, pytest.param({"max_attempts": 2, "retry_delay": "0", **ORDERED},
                                                       marks=pytest.mark.long_only)], ids=str)
 def test_stop_after_counts_the_messages_in_a_row(db, options):
@@ -135,6 +137,7 @@ def test_an_expired_message_stops_nothing(db):
     assert await_numbers(db, 2) == [1, 3] and dead(db) == [2]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("options", [pytest.param({}, marks=pytest.mark.long_only), ORDERED], ids=str)
 @pytest.mark.both_installs(long=True)
 def test_many_resumes_do_not_reach_the_delivery_limit(db, options):
@@ -200,6 +203,7 @@ def test_the_log_gets_no_control_character_of_a_message(db):
                        r"cannot book it\x0aLOG:  of the body" in pathlib.Path(db.cluster.log).read_text("latin-1"))
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs(long=True)
 def test_a_low_delivery_limit_warns_when_it_meets_an_ordered_consumer_that_stops(db):
     def warnings(*statements):
@@ -222,6 +226,7 @@ def test_a_low_delivery_limit_warns_when_it_meets_an_ordered_consumer_that_stops
         assert warnings(queue, defined(on_error="stop"), gaps) == 0
 
 
+@pytest.mark.long_only
 def test_a_successor_stays_stopped(db):
     def deploy(name):
         options = json.dumps({"on_error": "stop", "idempotency_scope": "q", "dead_letters": "table"})

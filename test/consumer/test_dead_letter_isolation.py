@@ -18,6 +18,7 @@ HAS_BEGUN = """SELECT FROM effects UNION ALL SELECT FROM pg_stat_activity
                      AND backend_xmin IS NOT NULL AND wait_event IS DISTINCT FROM 'advisory')"""
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("isolation, has_expired_claim", [
     ("repeatable read", False), ("read committed", True),
     *(pytest.param(*case, marks=pytest.mark.long_only) for case in [

@@ -76,6 +76,7 @@ def test_a_retry_sends_what_a_replay_sends(encoded_db, undecoded):  # noqa: F811
     assert retried == replayed
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_any_message_is_a_row_and_comes_back_with_its_bytes(db, undecoded):  # noqa: F811
     rng = random.Random(50)
@@ -98,6 +99,7 @@ def test_any_message_is_a_row_and_comes_back_with_its_bytes(db, undecoded):  # n
         assert all(entry in copy.headers for entry in sent.entries)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_corrected_payload_is_described_as_plain_json(db):
     consume_to_table(db)
@@ -119,6 +121,7 @@ def test_a_corrected_payload_is_described_as_plain_json(db):
         assert {"compression", "x-acemq-claim", "tenant"} & set(copy.headers) == {"tenant"}
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_row_keeps_its_claim_check(db):
     consume_to_table(db)
@@ -142,6 +145,7 @@ def test_a_row_keeps_its_claim_check(db):
     assert [effect["payload"] for effect in await_effects(db, 2)] == [{"n": 1}, {"n": 3}]
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_find_message_and_the_metrics_show_rows_and_the_brokers_own_dead_letters(db):
     call(db, "declare_queue", "q", "classic")
@@ -163,6 +167,7 @@ def test_find_message_and_the_metrics_show_rows_and_the_brokers_own_dead_letters
     assert db.sql("SELECT FROM acemq.queues WHERE name = 'q.dlq'")
 
 
+@pytest.mark.long_only
 def test_rows_are_dumped_and_a_test_reset_removes_them(db):
     consume_to_table(db)
     publish_numbers(db, [1, 2])

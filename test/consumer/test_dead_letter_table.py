@@ -219,6 +219,7 @@ def test_a_message_that_ends_its_process_is_a_row(db):
     assert (row["kind"], row["payload"]) == ("parked", {"n": 1}) and "5 times" in row["error"]
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_message_that_the_queue_would_drop_next_is_a_row(db):
     db.vhost.declare("q", x_queue_type="quorum", x_delivery_limit=20)

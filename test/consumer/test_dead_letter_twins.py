@@ -12,6 +12,7 @@ from doctor import await_clean_doctor, discard_dead_letters
 pytestmark = pytest.mark.both_installs
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("key, ids", [("id", "m" * 255), ("payload:n", None)], ids=["long id", "payload"])
 def test_a_second_delivery_adds_no_row_and_its_success_removes_the_first(db, key, ids):
     consume_to_table(db, idempotency_key=key)
@@ -28,6 +29,7 @@ def test_a_second_delivery_adds_no_row_and_its_success_removes_the_first(db, key
     assert [row["message_id"] for row in rows(db)] == ["other"]
 
 
+@pytest.mark.long_only
 def test_without_a_key_every_delivery_is_a_row(db):
     consume_to_table(db, idempotency_key="none")
     publish_all(db, [({}, {"message_id": "m1"})] * 2)

@@ -64,6 +64,7 @@ def death(queue, exchange, key, reason="rejected"):
     return {"queue": queue, "reason": reason, "count": 1, "exchange": exchange, "routing-keys": [key]}
 
 
+@pytest.mark.long_only
 def test_a_handler_of_the_dead_letter_queue(db):
     """It fails once, and then its dead letter in the table is retried."""
     declare(db, **{"x-max-length": 1})
@@ -91,6 +92,7 @@ def test_a_handler_of_the_dead_letter_queue(db):
     assert routes(db, 7) == {**expected, "direct": ("", "q")}
 
 
+@pytest.mark.long_only
 def test_a_shovel_and_headers_that_were_passed_on(db):
     declare(db)
     send(db, "shovelled twice")
@@ -118,6 +120,7 @@ def test_a_shovel_and_headers_that_were_passed_on(db):
         "delayed": ("mail", "mail.due"), **{f"malformed {n}": ("", "q") for n in range(len(malformed))}}
 
 
+@pytest.mark.long_only
 def test_the_recipe_for_an_applications_dead_letters(db):
     keep, resend = code_blocks(PAGE, "sql", marked=False)[:2]
     db.sql(keep)
@@ -187,6 +190,7 @@ def first_route(message):
     return tuple(message.headers.get(f"x-acemq-original-{part}") for part in ("exchange", "routing-key"))
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.extension_only("replay and resend")
 @pytest.mark.parametrize("own_exchange", [False, True])
 def test_a_restart_removes_x_death_and_keeps_the_first_route(db, own_exchange):
@@ -216,6 +220,7 @@ def test_a_restart_removes_x_death_and_keeps_the_first_route(db, own_exchange):
     assert "x-death" not in message.headers and first_route(message) == FIRST
 
 
+@pytest.mark.long_only
 def test_a_retry_from_the_table_removes_x_death_and_keeps_the_first_route(db):
     declare(db)
     for name in "new", "stored by 0.8.0":

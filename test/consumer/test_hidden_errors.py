@@ -8,6 +8,7 @@ from consuming import WAIT, await_consumer, consume, consumer, publish, role
 pytestmark = pytest.mark.both_installs
 
 
+@pytest.mark.long_only
 def test_only_its_role_and_operators_read_the_error_of_a_consumer(db):
     with role(db, "consumer") as owner, role(db, "consumer") as stranger, role(db, "operator") as operator:
         consume(db, "RAISE 'bad card %', m.payload;", run_as=owner, on_error="stop")

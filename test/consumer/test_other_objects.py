@@ -55,8 +55,10 @@ def generated_counts(seed):
     return pytest.param(*rng.sample([rng.randrange(6), rng.choice([rng.randrange(6), 200])], 2), marks=long_only)
 
 
+@long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("immediate, deferred", [(100, 1), *map(generated_counts, range(6))])
+@pytest.mark.sampled
 def test_a_shared_call_looks_up_few_constraints(db, immediate, deferred):
     db.sql(PROBES)
     add_foreign_keys(db, immediate, deferred)
@@ -64,6 +66,7 @@ def test_a_shared_call_looks_up_few_constraints(db, immediate, deferred):
     assert transactions(db) == [list(CALLS)]
 
 
+@long_only
 @pytest.mark.both_installs
 def test_calls_share_no_transaction_if_that_is_slower(db):
     db.sql(PROBES)
@@ -73,6 +76,7 @@ def test_calls_share_no_transaction_if_that_is_slower(db):
     await_consumer(db, last_error=None)
 
 
+@long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("code, late", [
     pytest.param("CREATE TEMP TABLE own (n int UNIQUE INITIALLY DEFERRED);", "own", id="temporary"),

@@ -23,7 +23,9 @@ CASES = [pytest.param(*case, marks=[] if case in IN_THE_GATE else [pytest.mark.l
                       ("single", "read committed", "callee"), IN_THE_GATE[1]]]
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("form, isolation, replaced", CASES)
+@pytest.mark.sampled
 def test_amounts_are_converted_to_cents(db, form, isolation, replaced):
     argument, result, options = FORMS[form]
 

@@ -30,6 +30,7 @@ def test_each_call_has_its_key_and_passes_on_its_context(db):
             for m in db.vhost.drain("out", 8, WAIT)} == {n: [f"c{n}", f"m{n}", traceparent(n)] for n in range(8)}
 
 
+@long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("failure, kind", [
     ("RETURN acemq.park('no')", "parked"),
@@ -53,6 +54,7 @@ def test_calls_that_time_out_only_together_lose_no_attempt(db):
     assert handled(db) == [n for n in range(1, 41) if n != 38]
 
 
+@long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=long_only) for n in range(1, 4))])
 def test_order_by_key_holds_through_retries(db, seed):
@@ -79,7 +81,7 @@ def test_batches_that_deadlock_cost_no_attempt(db):
 
 
 @long_only
-def test_the_commit_is_synchronous_if_one_call_asks_for_that(broker):
+def test_the_commit_is_synchronous_if_one_call_asks_for_that(install, broker):
     """No standby answers, so such a commit waits, and its effects stay invisible."""
     with own_server(broker, synchronous_commit="local") as db:
         share(db, f"IF {N} = 2 THEN SET LOCAL synchronous_commit = on; PERFORM pg_advisory_xact_lock(2); END IF;")
@@ -100,6 +102,7 @@ def test_the_commit_is_synchronous_if_one_call_asks_for_that(broker):
 COUNTING = "LANGUAGE plpgsql AS 'BEGIN PERFORM note(m, (SELECT count(*) FROM seen)); END'"
 
 
+@long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("function, later", [
     pytest.param(COUNTING, "STABLE", id="altered"),
@@ -131,6 +134,7 @@ def test_a_call_sees_the_work_of_the_earlier_ones(db, function, later):
     assert db.value("SELECT count(DISTINCT xact) FROM seen") in (range(3, 11) if db.is_plain and later else [2])
 
 
+@long_only
 @pytest.mark.both_installs
 def test_each_call_has_a_clean_session(db):
     """A call that is alone would pass too, so the batch must not have been split."""
@@ -181,6 +185,7 @@ def test_a_large_batch(db, count, code):
     assert row["last_error"] == ("out of shared memory" if code else None)
 
 
+@long_only
 @pytest.mark.both_installs
 def test_each_request_gets_its_reply(db):
     db.vhost.declare("out")

@@ -46,6 +46,7 @@ def test_a_handler_writes_a_published_table(db):
     assert [json.loads(message.body)["seats"] for message in db.vhost.drain("all", 20, WAIT)] == list(range(1, 21))
 
 
+@pytest.mark.long_only
 def test_only_a_difference_is_sent(session):
     assert sent(session, triggers() + "INSERT INTO orders VALUES (1, 5)") == [live(1, 5)]
     assert sent(session, "UPDATE orders SET note = 'private'; INSERT INTO lines VALUES (NULL, 1)") == []
@@ -227,6 +228,7 @@ def test_a_view_that_is_newer_than_the_snapshot(shop):
     assert error_of(session, "INSERT INTO orders VALUES (1)").pgcode == "40001"
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("writes", [
     "INSERT INTO parts SELECT 1, generate_series(1, {n})",
     "DO $$ BEGIN FOR n IN 1..{n} LOOP INSERT INTO parts VALUES (1, n); UPDATE orders SET total = n; END LOOP; END $$",

@@ -22,6 +22,7 @@ def keys(session, statements):
     return [body["keys"] for body in sent(session, statements)]
 
 
+@pytest.mark.long_only
 def test_each_change_arrives(session):
     assert drained(session, define() + "INSERT INTO orders VALUES (1, 5), (2, 5)") == [live(1, 5), live(2, 5)]
     assert drained(session, "INSERT INTO lines VALUES (1, 3), (NULL, 1)") == [live(1, 5, 3)]
@@ -317,6 +318,7 @@ def test_a_tenant_does_not_delete_the_id_of_another(session):
     assert drained(session, "INSERT INTO lines VALUES (1, 2)") == [live(1, None, 2)]
 
 
+@pytest.mark.long_only
 def test_the_role_is_chosen_and_kept(shop):
     role_of = "SELECT run_as, max_attempts FROM acemq.consumers"
     with role(shop, "consumer") as owner, role(shop) as reader, role(shop, "consumer", "producer") as stranger:
@@ -341,6 +343,7 @@ def test_the_role_is_chosen_and_kept(shop):
         fetch(session, "SELECT acemq.state_drop('x', 'order')")
 
 
+@pytest.mark.long_only
 def test_row_security_hides_no_row_silently(shop):
     with role(shop, "producer") as reader:
         shop.sql(CUSTOMERS + f"GRANT SELECT ON named, orders TO {reader};" + define("named", NAMED, run_as=reader))
@@ -373,6 +376,7 @@ def test_a_message_is_only_data(session, payload, outcome):
     assert fetch(session, "TABLE lines") == fetch(session, "TABLE acemq.state") == []
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("way", ["state_define", "state_trigger"])
 def test_the_diff_lists_what_was_missed(shop, way):
     session = shop.connect(True)

@@ -16,6 +16,7 @@ def deploy(session, statements="", name="default"):
                           "SELECT action, kind, name FROM acemq.deploy_end()")
 
 
+@pytest.mark.long_only
 def test_a_deploy_adds_changes_and_removes_it(session):
     fetch(session, "SET LOCAL acemq.deploy_strict = on")
     assert deploy(session, define()) == [("added", "state", "x:order:1")]
@@ -29,6 +30,7 @@ def test_a_deploy_adds_changes_and_removes_it(session):
     assert sent(session, "INSERT INTO orders VALUES (2)") == fetch(session, "TABLE acemq.topology") == []
 
 
+@pytest.mark.long_only
 def test_a_view_that_returns_without_a_refresh_warns_of_what_it_has_missed(session):
     def warns(statements):
         session.notices.clear()
@@ -72,6 +74,7 @@ def test_definitions_recreate_it_under_any_search_path(session):
     assert fetch(session, stored) == before and fetch(session, "SHOW search_path") == [('""',)]
 
 
+@pytest.mark.long_only
 def test_a_copy_of_a_template_can_be_drained(shop):
     shop.sql(define())
     shop.close()

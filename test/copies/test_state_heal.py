@@ -188,6 +188,7 @@ def test_the_first_rows_can_come_without_a_trigger(shop):
     assert_exact(session)
 
 
+@pytest.mark.long_only
 def test_routine_work_starts_no_refresh(shop):
     session = shop.connect(True)
     fetch(session, publish(ENUM + PARTS, "n") + DRAIN)
@@ -216,6 +217,7 @@ def test_a_look_writes_nothing_and_locks_nothing_of_the_user(shop):
     assert sent(session, LOOK) == [{"refresh": "begin"}]
 
 
+@pytest.mark.long_only
 def test_the_setting_leaves_the_change_to_the_doctor(shop):
     shop.sql(publish(TABLE, "n") + DRAIN)
     shop.sql("SET acemq.state_auto_refresh = off")
@@ -231,6 +233,7 @@ def failure(session):
     return fetch(session, "SELECT concat(current_setting('acemq_relay.watch_error', true))")[0][0]
 
 
+@pytest.mark.long_only
 def test_a_refresh_that_fails_keeps_no_other_view_from_healing(shop):
     session = shop.connect(True)
     fetch(session, publish(TABLE, "n") + define(exchange="y", name="other") + "INSERT INTO orders VALUES (7);" + DRAIN)
@@ -243,6 +246,7 @@ def test_a_refresh_that_fails_keeps_no_other_view_from_healing(shop):
     assert len(drained(session, LOOK)) == 3 and failure(session) == ""
 
 
+@pytest.mark.long_only
 def test_a_refresh_that_meets_a_lock_is_no_failure(shop):
     session, other = shop.connect(True), shop.connect()
     fetch(session, publish(TABLE, "n") + DRAIN)

@@ -45,6 +45,7 @@ def stall(session, job=RENAME):
     assert turns(session) == 0
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("job", [RENAME, REFRESH], ids=["parent", "refresh"])
 def test_a_job_waits_until_its_pages_have_left(session, job):
     stall(session, job)
@@ -52,6 +53,7 @@ def test_a_job_waits_until_its_pages_have_left(session, job):
     assert turns(session) >= 1000
 
 
+@pytest.mark.long_only
 def test_a_fresh_change_passes_a_waiting_job_and_a_long_one_joins_it(session):
     stall(session)
     fetch(session, "UPDATE rates SET rate = 7 WHERE id = 0")
@@ -69,6 +71,7 @@ BEGAN_AN_HOUR_AGO = """
         || jsonb_build_object('since', clock_timestamp() - interval '1 h'))::text, 'UTF8') WHERE exchange = '';"""
 
 
+@pytest.mark.long_only
 def test_a_job_waits_however_slow_the_relay_is(session):
     stall(session)
     fetch(session, BEGAN_AN_HOUR_AGO + "UPDATE acemq.outbox SET created_at = created_at - interval '1 h';"
@@ -89,6 +92,7 @@ FOLLOW = "SELECT acemq.outbox_add('x', 'k', '1', ordering_key => ordering_key) F
     "UPDATE acemq.outbox SET ordering_key = replace(ordering_key, 'order', 'orders') WHERE exchange = 'x'",
     BEGAN_AN_HOUR_AGO + "UPDATE acemq.outbox SET created_at = clock_timestamp() + interval '1 min'",
 ], ids=["held", "held for long", "retired", "kept", "another view's", "always fresh"])
+@pytest.mark.sampled
 def test_what_does_not_stop_a_job(session, change):
     stall(session)
     fetch(session, change)

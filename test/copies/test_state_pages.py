@@ -23,6 +23,7 @@ def page(ids, source="order_state"):
                   FROM acemq.consumer, jsonb_array_elements('{jobs}') job;""")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("queue", ["NULL", "'q'"])
 def test_a_set_has_the_messages_of_single_calls(shop, queue):
     shop.sql("""CREATE TABLE things (id text, z json, a numeric);
@@ -50,6 +51,7 @@ def test_a_page_with_every_kind_of_id(session):
     assert fetch(session, "SELECT array_agg(id ORDER BY id) FROM acemq.state") == [(list("12345"),)]
 
 
+@pytest.mark.long_only
 def test_the_limits_of_size_apply_to_each_row_of_a_page(shop):
     shop.sql(ROWS.format(9) + "UPDATE orders SET note = repeat('n', 3000) WHERE id = 5")
     shop.configure(max_body_size="2kB")
@@ -59,6 +61,7 @@ def test_the_limits_of_size_apply_to_each_row_of_a_page(shop):
     assert shop.sql("SELECT count(*), count(acemq.claim_check_key(body)) FROM acemq.outbox") == [(9, 1)]
 
 
+@pytest.mark.long_only
 def test_a_page_runs_as_many_statements_on_its_ids_as_one_id_does(session):
     fetch(session, ROWS.format(200) + """
         CREATE SEQUENCE statements;

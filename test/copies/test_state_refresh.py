@@ -78,6 +78,7 @@ def test_the_next_definition_heals_the_copy(published, change):
     assert fetch(published, DEAD) == sent(published, DEFINE) == drained(published, REFRESH) == []
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("change", ["the view", "a trigger is disabled", "it was not published"])
 def test_with_the_setting_off_it_only_warns(published, change):
     fetch(published, CHANGES[change] + "SET LOCAL acemq.state_auto_refresh = off")

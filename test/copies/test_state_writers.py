@@ -100,6 +100,7 @@ def test_a_replaced_trigger_still_fires_for_a_subscription(session, table, mode)
                             "RESET session_replication_role") == [{"id": 1, "n": 2, "deleted": False}]
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("loss, words", [
     ("DROP VIEW order_state;" + VIEW, "SELECT on public.order_state"),
     ("REVOKE USAGE ON SCHEMA public FROM PUBLIC;", "USAGE on schema public")])
@@ -161,6 +162,7 @@ MIGRATIONS = {
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("case", MIGRATIONS)
+@pytest.mark.sampled
 def test_writes_go_on_and_the_steps_of_the_page_recover(live_shop, case):
     migration, finding, steps = MIGRATIONS[case]
     db = live_shop
@@ -199,6 +201,7 @@ def test_the_doctor_reports_what_else_has_drifted(session):
     assert "has no definition" in finding("DELETE FROM acemq.state_view")
 
 
+@pytest.mark.long_only
 def test_a_row_that_fails_holds_up_no_other(live_shop):
     db = live_shop
     db.sql("CREATE TABLE rates (n int); INSERT INTO rates VALUES (0);"

@@ -79,6 +79,7 @@ def test_queues_that_nobody_reads(clocked):
 @pytest.mark.parametrize("is_rolled_back", [False, True])
 @pytest.mark.parametrize("release", [service("new"), service("q", "renamed", idempotency_scope="billing"),
                                      service("q", handler="other"), []], ids=["queue", "name", "handler", "removal"])
+@pytest.mark.sampled
 def test_the_backlog_of_a_paused_consumer_after_a_deploy(clocked, release, is_rolled_back):
     db = clocked
     db.vhost.declare("wake")
@@ -101,6 +102,7 @@ def test_the_backlog_of_a_paused_consumer_after_a_deploy(clocked, release, is_ro
     await_until(lambda: finding(db, "unread queues") is None, WAIT, interval=0.3)
 
 
+@pytest.mark.long_only
 def test_two_handlers_on_one_queue(db):
     handler(db)
     handler(db, name="other")
@@ -150,6 +152,7 @@ def test_an_application_stalls_and_its_queue_is_renamed(clocked):
         await_until(lambda: '"old"' not in str(finding(db, "unread queues")), WAIT, interval=0.3)
 
 
+@pytest.mark.long_only
 def test_topology_wait_fails_after_a_deploy_that_the_broker_refuses(db):
     deploy(db, "declare_queue('q', 'classic')")
     call(db, "topology_wait", "60 s")

@@ -22,6 +22,7 @@ def passes(db, statements):
     return True
 
 
+@pytest.mark.long_only
 def test_a_retired_message_does_not_count_as_waiting(db):
     cases = [(application("old"), application("new"), "outbox_add('', 'old', '1')"),
              (application("old"), application("new"), "schedule_in('1 h', '', 'old', '1')"),

@@ -95,6 +95,7 @@ def test_begin_and_end_must_pair_up_in_one_transaction(db):
     assert call(db, "definitions") == before
 
 
+@pytest.mark.long_only
 @on_both
 def test_concurrent_deploys(db):
     assert behind(db, script("declare_queue('a')"), script("declare_queue('b')")) == [

@@ -26,6 +26,7 @@ def cases():
                 yield pytest.param(incident, change, course, marks=marks)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("incident, change, course", list(cases()))
 @pytest.mark.sampled
 def test_a_hint_after_a_deploy(db, incident, change, course):

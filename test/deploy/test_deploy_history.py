@@ -148,6 +148,7 @@ def test_a_dump_has_the_kept_state_and_the_claims(db, new_db, cluster):
 
 # ---- a deploy takes nothing from somebody else ----
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_no_role_inherits_or_deletes_the_state_of_another(db):
     with role(db, "topology", "consumer") as first, role(db, "topology", "consumer") as second:
@@ -218,6 +219,7 @@ def test_state_passes_between_concurrent_deploys(db):
 
 # ---- what cannot be made safe is said ----
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("slip", ["no deploy_end", "misspelt"])
 def test_a_wrong_file_is_reported_and_either_file_puts_it_right(db, slip):
     old, new = service("a"), service("b", "new")
@@ -244,6 +246,7 @@ def test_checking_constraints_early_does_not_end_a_deploy(db):
     assert consumer(db, "billing")["moving_from"] == ["a", "b"] and len(declared(db)) == 3
 
 
+@pytest.mark.long_only
 def test_which_consumers_are_duplicates(db):
     for type, keys, options, expected in [
             ("topic", ("a.*", "*.b"), {}, True), ("topic", ("a.*", "b.*"), {}, False), ("fanout", ("a", "b"), {}, True),
@@ -257,6 +260,7 @@ def test_which_consumers_are_duplicates(db):
         db.sql("ROLLBACK")
 
 
+@pytest.mark.long_only
 def test_the_dangers_of_a_split(db):
     handler(db, name="other")
     deploy(db, *service("a", keys=["order.*"]))

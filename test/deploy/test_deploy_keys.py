@@ -40,6 +40,7 @@ def test_a_new_scope_warns_while_it_lacks_keys(db):
         assert_each_way_warns(db, "idempotency_scope", new)
 
 
+@pytest.mark.long_only
 def test_the_newest_keys_are_among_those_that_are_compared(db):
     deploy(db, *service("a"))
     for prefix in "billing:", "new:":

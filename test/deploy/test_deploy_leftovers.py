@@ -228,6 +228,7 @@ def test_overlaps_are_found_without_trying_each_pair(db, long_run):
 
 # ---- a renamed deploy ----
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_renamed_deploy_keeps_no_claims(db):
     topology = ["declare_exchange('e')", "declare_queue('q')", "bind('q', 'e', 'a')", "bind('q', 'e', 'b')"]
@@ -248,6 +249,7 @@ def test_a_renamed_deploy_keeps_no_claims(db):
     assert declared(db) == {"e", "q", "e -> q (a)"}
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_new_deploy_does_not_unbind_the_queue_of_a_program(db):
     subscriber = ["declare_exchange('orders')", "declare_queue('mail')", "bind('mail', 'orders', 'placed')"]

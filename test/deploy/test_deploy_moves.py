@@ -87,6 +87,7 @@ def test_it_waits_for_messages_that_another_connection_holds(db):
     assert handled(db, 1) == [1]
 
 
+@pytest.mark.long_only
 def test_an_old_queue_that_is_gone_or_stays_bound_does_not_hold_it(db):
     handler(db)
     deploy(db, "consumer_define('billing', 'missing', 'handle')")
@@ -121,6 +122,7 @@ def test_rolling_back_a_queue_that_the_broker_refused(db):
     assert handled(db, 4) == [1, 2, 3, 4]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("mistake", ["autocommit", "no deploy_end"])
 def test_a_file_that_is_run_wrongly_strands_no_backlog(db, mistake):
     handler(db)
@@ -137,6 +139,7 @@ def test_a_file_that_is_run_wrongly_strands_no_backlog(db, mistake):
     assert sorted(handled(db, 320)) == list(range(320)) and db.vhost.count("a") == 0
 
 
+@pytest.mark.long_only
 def test_dead_letters_follow_a_consumer_whose_name_and_queue_change(db):
     handler(db, "ASSERT m.queue = 'b';")
     deploy(db, *service("a", dead_letters="table"))
@@ -226,6 +229,7 @@ def test_order_is_kept_when_a_split_is_rolled_back(db):
     assert handled(db, 50) == list(range(50))
 
 
+@pytest.mark.long_only
 def test_another_spelling_of_a_binding_loses_no_message(db):
     def bind(arguments, function="bind"):
         return f"""{function}('q', 'e', '', '{{"x-match": "all", {arguments}}}')"""

@@ -63,6 +63,7 @@ def test_draining_the_queues_keeps_the_order(db):
         assert handled == list(range(len(handled)))
 
 
+@pytest.mark.long_only
 def test_the_hint_of_an_inherited_pause_says_when_to_resume(db):
     handler(db)
     one, two, _ = layouts("routing_key")

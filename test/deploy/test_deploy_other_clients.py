@@ -20,6 +20,7 @@ def details(db, file):
     return {name: detail for _, _, name, detail in rows}
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_the_result_names_the_client_and_the_recipe_keeps_its_binding(db):
     shared, let_go = code_blocks(PAGE, "sql", "Let go of another service's binding")

@@ -49,6 +49,7 @@ def assert_is_refused(db, name):
                 fetch(session, statement)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_renamed_role_keeps_its_consumer(db):
     with role(db, *SETS) as app, role(db, *SETS) as other, role(db, "admin") as admin:
@@ -63,6 +64,7 @@ def test_a_renamed_role_keeps_its_consumer(db):
         assert_manages(db, app)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_an_operator_takes_over_from_a_dropped_role(db):
     with role(db, *SETS) as other, role(db, *SETS, "operator") as operator:

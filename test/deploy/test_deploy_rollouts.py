@@ -42,6 +42,7 @@ def add_messages(db, added, stopping):
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in range(1, 10))])
+@pytest.mark.sampled
 def test_each_subscriber_gets_every_message_since_its_binding(db, seed):
     generator, stopping = random.Random(seed), threading.Event()
     added, first_due = [], {}

@@ -44,6 +44,7 @@ def test_a_receiver_that_is_rolled_back_no_longer_takes_the_newer_version(db):
     assert await_effects(db, 4)[-1]["version"] == 3
 
 
+@pytest.mark.long_only
 def test_a_consumer_knows_what_its_own_deploy_names_and_what_none_has_named(new_db):
     db = new_db()
     deploy(db, *schemas(CENTS, WITH_NOTE), *receiver())
@@ -55,6 +56,7 @@ def test_a_consumer_knows_what_its_own_deploy_names_and_what_none_has_named(new_
     assert outcomes(db, 1, 2, 3, 4, name="audit") == ["acked"] * 4
 
 
+@pytest.mark.long_only
 def test_at_full_a_rolled_back_receiver_takes_only_what_it_can_read(new_db):
     db = new_db()
     deploy(db, level("backward"), *schemas(*VERSIONS), *receiver())
@@ -63,6 +65,7 @@ def test_at_full_a_rolled_back_receiver_takes_only_what_it_can_read(new_db):
     assert outcomes(db, 1, 2, 3) == ["acked", "acked", "rejected"]
 
 
+@pytest.mark.long_only
 def test_a_subject_that_no_deploy_names_any_more_is_not_checked(new_db):
     db = new_db()
     typo = schemas({"required": ["amonut"]}, {"required": ["amonut", "id"]})
@@ -91,6 +94,7 @@ def test_a_file_that_was_cut_short_removes_no_schema(new_db, lenient):
     assert outcomes(db, 3) == ["rejected"]
 
 
+@pytest.mark.long_only
 def test_the_export_names_the_schemas_of_each_deploy(new_db):
     db, copy = new_db(), new_db()
     deploy(db, *schemas(*VERSIONS), name="sender")
@@ -120,6 +124,7 @@ def test_a_subject_that_one_deploy_names_while_another_omits_it_is_checked(new_d
     assert error_of(add, db, 1, "{}").pgcode == "22023"
 
 
+@pytest.mark.long_only
 def test_a_drain_goes_on_after_the_deploy_that_names_the_version(new_db):
     db = new_db()
     ordered = receiver(ordered_by="payload:amount")

@@ -81,6 +81,7 @@ def test_only_the_warnings_of_the_deploy_count(db):
         connection.commit()
 
 
+@pytest.mark.long_only
 def test_the_values_of_the_setting(db):
     file = script("declare_queue('q')", *["consumer_define('c', 'q', 'handle')"] * 2)
     with role(db, "topology", "consumer") as user:

@@ -241,6 +241,7 @@ def test_every_message_has_the_key_of_its_row(sql, calls, keys):
     assert [key for (key,) in sql("SELECT ordering_key FROM acemq.outbox")] == keys
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("example", ["shop"])
 def test_the_fix_of_the_incident_spares_the_dead_letters_of_another_consumer(sql):
     sql("""SELECT acemq.declare_queue('other'), acemq.bind('other', 'shop', 'order.placed'),

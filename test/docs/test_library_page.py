@@ -10,6 +10,7 @@ from library_tables import LIBRARY_TABLES
 from pages import program
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_consumer_skips_what_the_library_has_handled(db):
     handled = ["order-1", "x" * 247, "x" * 248]  # with its prefix, the last is too long for a key
@@ -23,6 +24,7 @@ def test_a_consumer_skips_what_the_library_has_handled(db):
     assert [effect["payload"] for effect in effects(db)] == ["expired", "new"]
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_requests_and_waiting_rows_outlive_an_outbox_of_your_own(db):
     recent, old = str(uuid.uuid4()), str(uuid.uuid4())

@@ -9,6 +9,7 @@ from managed import Relay, create_roles, plain_database
 from pages import program
 
 
+@pytest.mark.long_only
 @pytest.mark.plain_only("only acemq-relay logs in to the database")
 def test_the_relay_logs_in_with_each_new_token(cluster, broker, tmp_path):
     """A script stands in for aws, and the token is the role's password."""

@@ -79,6 +79,7 @@ def test_the_examples(follow_readme, broker):
     await_until(lambda: not db.sql(problems), 60, lambda: db.sql(problems), 0.1)
 
 
+@pytest.mark.long_only
 def test_narrow_broker_permissions_are_enough(follow_readme, broker):
     vhost = broker.vhost()
     broker.ctl("set_permissions", "-p", vhost.name, "acemq", *(f"^({names})$" for names in PERMISSIONS))

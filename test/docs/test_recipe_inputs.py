@@ -285,6 +285,7 @@ def test_a_message_has_the_key_of_its_row(module_db, recipe, statement, key):
         assert fetch(session, "SELECT ordering_key FROM acemq.outbox") == [(key,)]
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("seed", range(3))
 def test_versions_come_in_any_order_and_the_highest_is_the_latest(module_db, seed):
     versions = [[2, 1], [1, 10, 2], random.Random(seed).sample(range(1, 50), 20)][seed]

@@ -113,6 +113,7 @@ def test_a_shovel_reaches_a_broker_that_was_down(install_cluster, broker):
             await_until(lambda: "second" in [m.properties.message_id for m in partner.drain("shipments")], 90)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_an_applications_dead_letter_is_kept_and_sent_again(db):
     """Also while the outbox still has the original, whose id it would skip."""
@@ -138,6 +139,7 @@ def test_an_applications_dead_letter_is_kept_and_sent_again(db):
     assert (again.headers["x-acemq-version"], again.headers["x-acemq-causation"]) == (2, "a")
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_resending_loses_no_dead_letter_with_a_shared_or_missing_id(db):
     db.sql(block_with("CREATE FUNCTION keep", "dead-letters"))

@@ -48,6 +48,7 @@ def by_key(ids):
     return [message_id for n, message_id in sorted(enumerate(ids, 1), key=lambda pair: pair[0] % 7)]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("is_retired", [False, pytest.param(True, marks=pytest.mark.long_only)],
                          ids=["held", "retired"])
 def test_messages_for_a_misspelt_exchange_can_be_withdrawn_but_not_cancelled(sender, is_retired):
@@ -80,6 +81,7 @@ def test_messages_for_a_misspelt_exchange_can_be_withdrawn_but_not_cancelled(sen
         assert fetch(on_call, "SELECT acemq.undeclare('exchange', 'ledger.agian')") == [(True,)]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("to_exchange", [pytest.param("ledger.again", marks=pytest.mark.long_only), "entries"])
 def test_each_repetition_sends_each_message_once_and_in_order(sender, to_exchange):
     db, resend = sender, replaced(RESEND, "ledger.again", to_exchange)

@@ -6,6 +6,7 @@ from consuming import await_consumer, call, handler
 from pages import program
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("is_extended", [True, pytest.param(False, marks=pytest.mark.long_only)])
 def test_stored_keys_outlast_their_old_retention_only_if_extended(db, is_extended):

@@ -34,6 +34,7 @@ def move(hold, delay):
     return replaced(replaced(block_with("SET expires_at"), "20 min", delay), "id = 1", f"id = {hold}")
 
 
+@pytest.mark.long_only
 def test_a_hold_that_is_moved_after_its_timer_has_left_expires_at_the_new_time(db):
     start_holds(db)
     call(db, "consumer_pause", "holds")
@@ -51,6 +52,7 @@ def test_a_hold_that_is_moved_after_its_timer_has_left_expires_at_the_new_time(d
     await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox_pending") == 1, 60)
 
 
+@pytest.mark.long_only
 def test_holds_that_are_moved_around_their_deadlines_all_expire_and_none_early(db):
     start_holds(db)
     db.sql("ALTER TABLE holds ADD CHECK (state = 'held' OR expires_at <= clock_timestamp())")
@@ -136,6 +138,7 @@ def await_reports(db, *days):
     await_until(lambda: [str(day) for (day,) in db.sql("TABLE reports ORDER BY day")] == list(days), 60)
 
 
+@pytest.mark.long_only
 def test_a_series_outlives_a_dead_letter_and_repeats_no_day(db):
     """The clocks go forward on 2085-03-25, and it is already the 22nd in Berlin when the series begins."""
     start_series(db, "2085-03-21 23:30 UTC")
@@ -172,6 +175,7 @@ def test_a_time_that_the_clocks_skip_or_repeat_runs_once(db):
     assert times == expected | {"report-2085-03-25": "2085-03-25 03:30"}
 
 
+@pytest.mark.long_only
 def test_a_queue_of_the_plugin_gets_its_messages_from_schedule_in(db):
     """The queue is the application's own. The plugin itself is not needed for the new route."""
     db.vhost.declare("mail")

@@ -20,6 +20,7 @@ def send(db, bodies, **properties):
     publish_all(db, [(body, {"content_type": ENCRYPTED, **properties}) for body in bodies])
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("argument, bodies", [("bytea", "(VALUES ($1)) m (body)"), ("acemq.message[]", "unnest($1)")])
 def test_what_cannot_be_decrypted_is_parked_at_once(db, argument, bodies):
     db.vhost.declare("q")

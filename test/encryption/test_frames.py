@@ -102,6 +102,7 @@ def test_a_ring_needs_the_privileges_of_its_role(db):
                 db.sql(statement)
 
 
+@pytest.mark.long_only
 def test_key_files_as_people_write_them(db):
     chance = random.Random(52)
 

@@ -165,6 +165,7 @@ def by_scheduling_with_a_new_id(db, order):
     await_until(lambda: not db.sql("SELECT FROM acemq.dead_letters"), 60, "the dead letter is gone")
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_recording_fails_after_the_charge_and_the_message_is_repeated(service):
     db = service.db

@@ -24,6 +24,7 @@ def test_an_order_is_billed(db):
     await_until(lambda: db.sql("SELECT euros, recipient FROM invoices, mails") == [(30, "acme")], 60)
 
 
+@pytest.mark.long_only
 def test_the_deploy_fails_if_the_broker_refuses_it(db):
     db.vhost.declare_exchange("shop", "fanout")
     done = follow_the_readme(db)

@@ -63,6 +63,7 @@ def test_only_a_refused_message_can_be_cancelled(make_database, attempts, retire
             if cancelled[message_id] != all(name in REFUSALS for name in answers)] == []
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("count", [50, pytest.param(44_000, marks=pytest.mark.long_only)])
 def test_the_row_remembers_that_one_queue_took_a_nacked_message(db, count):
     """The worker's list has room for 40,000 ids, and it empties that list when the table is rewritten."""

@@ -110,6 +110,7 @@ def is_being_called(port):
         return f":{port:04X} 02 " in connections.read()
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("scheme", ["amqp", "amqps"])
 def test_a_host_that_does_not_answer(make_database, install_cluster, scheme):
     """Neither DROP DATABASE of another database nor the server's end waits for the connect."""

@@ -52,6 +52,7 @@ def two_nodes(fake, other):
     return {"acemq.url": f"{fake.url()},{other.url()}", "acemq.confirm_timeout": "2s"}
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("answer", [silence, nack])
 def test_the_relay_leaves_a_node_that_confirms_nothing(make_database, fake, other, two_nodes, answer):
     fake.on_publish = answer

@@ -122,9 +122,10 @@ def add_failing(db, exchange):
     return db.value("SELECT acemq.outbox_add(%s, 'k', '{}', ordering_key => 'failing')", (exchange,))
 
 
-@pytest.mark.long_only(except_every=5)
+@pytest.mark.long_only(except_every=15)
 @pytest.mark.parametrize("way", ["kill", "error"])
 @pytest.mark.parametrize("point", RELAY_POINTS + LATER)
+@pytest.mark.sampled
 def test_the_relay_dies(database, point, way):
     db, exchange = database, f"orders{next(_numbers)}"
     queue = db.vhost.declare(f"events-{exchange}", exchange=exchange, binding="#")
@@ -211,6 +212,7 @@ def test_a_commit_after_the_snapshot(make_killable):
         assert {message.body for message in db.vhost.drain(queue, 5)} == {b"1", b"2", b"3", b"4", b"5"}
 
 
+@pytest.mark.long_only
 def test_a_plain_insert_after_the_snapshot(make_killable):
     """While the relay reads past the messages of an exchange that are held.  It is found by the next poll, as one is that came before."""
     with make_killable() as db:
@@ -286,6 +288,7 @@ def sweep_alone(db):
         cursor.execute("SELECT acemq.outbox_sweep('40 s')")
 
 
+@pytest.mark.long_only
 def test_a_lease_after_the_snapshot(make_killable):
     """The snapshot shows the row as nobody's; it is the other relay's by then, and is not sent by us as well."""
     with make_killable() as db:

@@ -76,7 +76,7 @@ HALF_OPEN = {"no confirm comes back": ["to_worker"], "nothing gets there": ["to_
              "neither": ["to_worker", "to_broker"]}
 
 
-@pytest.mark.long_only(except_every=3)
+@pytest.mark.long_only
 @pytest.mark.parametrize("what", HALF_OPEN)
 def test_half_open_under_load(proxied, what):
     """Nobody says that the line is gone: acemq.confirm_timeout finds out, and until then nothing is held in the database."""
@@ -112,6 +112,7 @@ def with_timeouts(proxied):
     change(before)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("direction", ["to_broker", "to_worker"])
 def test_a_short_stall_costs_nothing(proxied, with_timeouts, direction):
     """Nothing moves for half a second, less than any timeout: the same connection goes on, and nothing is sent twice."""
@@ -131,6 +132,7 @@ def test_a_short_stall_costs_nothing(proxied, with_timeouts, direction):
     assert proxy.accepted == before and link.alive
 
 
+@pytest.mark.long_only
 def test_a_broker_that_stops_reading(proxied):
     """
     The socket is full, in the middle of a long body: the worker is stuck for
@@ -288,6 +290,7 @@ def test_a_port_where_nobody_answers(proxied):
     load.finish(proxied.queue)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("first", ["amqp://acemq@no-such-host.invalid:5672", "amqp://acemq@127.0.0.1:1"])
 def test_the_next_of_the_list(make_database, broker, first):
     """A name that does not resolve, a port that is closed: the next URL gets its turn at once."""

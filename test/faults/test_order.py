@@ -12,6 +12,7 @@ def await_placed(db):
     await_until(lambda: not db.sql(f"SELECT 1 FROM acemq.outbox WHERE {waiting}"), 15, "all are due and have their place")
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("frame", ["connection.tune", "connection.open-ok", "channel.open-ok"])
 def test_a_late_commit_and_what_came_after_it(proxied, frame):
     """Both are committed while the relay connects.  The ids of the first one were passed over before, and still it goes first."""

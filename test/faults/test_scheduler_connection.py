@@ -30,6 +30,7 @@ def test_a_broker_that_takes_no_second_connection(make_database, fake):
         assert fake.accepted <= tried + 1  # the first time the relay may not have been connected yet
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("only the extension reloads its settings")
 def test_switched_off_with_a_message_on_the_wire(install_cluster, fake):
     """Its confirm is waited for, and then nothing else is."""

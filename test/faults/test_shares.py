@@ -76,6 +76,7 @@ def test_a_silent_queue_and_its_large_messages(room, size, count):
         assert db.fake.accepted == 1
 
 
+@pytest.mark.long_only(except_every=4)
 @pytest.mark.parametrize("window", [2, 4, 8, 16])
 def test_a_silent_queue_and_a_small_window(room, install, window):
     """It has some of the window, whatever that is, and the others are not kept for a poll or longer."""

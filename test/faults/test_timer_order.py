@@ -45,6 +45,7 @@ def assert_in_order(db, count):
         assert [int(m.body) for m in messages if m.routing_key == (key or "none")] == list(range(count)), key
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("import_key", IMPORTS)
 def test_a_message_that_is_due_when_it_is_added_keeps_its_place(db, session, import_key, by_size):
     calls = random.Random(1).choices(DUE_AT_ONCE + ["acemq.outbox_add({})"] * 5, k=60)
@@ -73,7 +74,7 @@ def test_a_timer_waits_for_a_message_at_the_end_of_an_import(db, session, import
 
 
 @pytest.mark.parametrize("cause", ["row lock", "pause", "restart", "failure"])
-@pytest.mark.long_only(except_every=4)
+@pytest.mark.long_only
 def test_a_timer_that_had_to_wait_does_not_go_by_its_old_id(db, session, cause):
     """The timer is added long before the messages that it must follow."""
     db.sql("SELECT acemq.relay_pause()")

@@ -73,6 +73,7 @@ def test_another_event_under_a_used_id_becomes_a_dead_letter(db, shape):
     assert ("a", "order.shipped") in dead(db)
 
 
+@pytest.mark.long_only
 def test_a_repeat_is_a_duplicate_unless_both_messages_state_different_types(db):
     db.vhost.declare("q", exchange="x", binding="#")
     define(db)
@@ -142,6 +143,7 @@ def test_a_drain_gives_the_same_verdicts(offline):
     assert (handled(db), dead(db)) == ([("a", "order.placed")], [("a", "order.paid")])
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("shape", ["single", "array"])
 def test_a_duplicate_renews_its_key_in_the_second_half_of_the_retention(db, shape):
     left = {"young": 13, "old": 11, "expired": -1, "longer": 700, "damaged": 1, "locked": 1, "other": 1}

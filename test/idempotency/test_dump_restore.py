@@ -108,6 +108,7 @@ def check_same(cluster, source, target):
     assert new_schema == [(highest[1] + 1,)]
 
 
+@pytest.mark.long_only
 def test_plain(cluster, source, target):
     restore_plain(cluster, target, dump(cluster, source.name))
     check_same(cluster, source, target)
@@ -119,6 +120,7 @@ def test_plain_with_inserts(cluster, source, target):
     check_same(cluster, source, target)
 
 
+@pytest.mark.long_only
 def test_custom(cluster, source, target):
     restore(cluster, target, dump(cluster, source.name, "-Fc"))
     check_same(cluster, source, target)
@@ -136,6 +138,7 @@ def test_data_only_into_a_new_install(cluster, install, source, target):
     check_same(cluster, source, target)
 
 
+@pytest.mark.long_only
 def test_schema_only_is_an_empty_install(cluster, source, target):
     """The plain install adds the row of the counter when it is first needed."""
     restore_plain(cluster, target, dump(cluster, source.name, "--schema-only"))
@@ -144,6 +147,7 @@ def test_schema_only_is_an_empty_install(cluster, source, target):
     assert cluster.sql("SELECT id FROM acemq.schema_register('s', 'text', 'x')", dbname=target) == [(1,)]
 
 
+@pytest.mark.long_only
 def test_made_by_another_superuser(cluster, install, target):
     """Who restores need not be who has made the extension; what was granted comes along."""
     cluster.sql("CREATE ROLE first_admin SUPERUSER LOGIN; CREATE ROLE dumped_app")
@@ -160,6 +164,7 @@ def test_made_by_another_superuser(cluster, install, target):
     cluster.sql("DROP ROLE first_admin, dumped_app")
 
 
+@pytest.mark.long_only
 def test_by_an_owner_without_superuser(cluster, source, target):
     cluster.sql(f"CREATE ROLE dumper LOGIN; ALTER DATABASE {source.name} OWNER TO dumper")
     try:

@@ -71,6 +71,7 @@ def race(db, first, second, create, replace, call):
     return next((value for (value,) in result.result() if value is not None), "")
 
 
+@pytest.mark.long_only
 def test_a_call_that_has_waited_looks_again(db):
     first, second = db.connect(), db.connect(autocommit=True)
     db.sql("CREATE FUNCTION work(jsonb) RETURNS void LANGUAGE sql AS ''; SELECT acemq.relay_pause()")
@@ -82,6 +83,7 @@ def test_a_call_that_has_waited_looks_again(db):
     assert found == {name: (case[3], case[5]) for name, case in RACES.items()}
 
 
+@pytest.mark.long_only
 def test_clients_that_move_and_cancel_at_random(db):
     """Each cancel schedules its message anew in the same transaction.  So all always exist, and no call may miss."""
     ids = [db.value(SCHEDULE, {"id": name, "body": "0"}) for name in ("a", None)]

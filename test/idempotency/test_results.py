@@ -32,6 +32,7 @@ def test_a_duplicate_gets_the_first_result_byte_for_byte(module_db, result):
         assert module_db.value("SELECT (acemq.idempotency_begin(%s, 'r')).result", (key,)) == result
 
 
+@pytest.mark.long_only
 def test_racing_callers_get_one_result_and_only_that_of_their_request(module_db, long_run):
     """Leases end during the work, and keys are forgotten and purged, but no confirmation expires."""
     def work(seed):
@@ -168,6 +169,7 @@ def test_a_finish_that_waits_for_a_new_key_keeps_its_result(module_db):
     assert module_db.sql(BEGIN, ("new1", "")) == [("duplicate", "new1")]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("purger", ["relay", "call"])
 def test_results_are_purged_with_their_keys_and_no_sooner(db, purger):
     def kinds():

@@ -24,6 +24,7 @@ def db(install_cluster, install):
         yield database
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("setting, call, unit", SETTINGS)
 def test_a_number_has_the_unit_of_its_setting(db, setting, call, unit):
     """The extension rounds to that unit."""
@@ -57,6 +58,7 @@ def test_a_stored_time_means_the_same_as_an_argument(db):
         session.rollback()
 
 
+@pytest.mark.long_only
 def test_an_older_avro_version_in_another_layout_warns(db):
     rng, session = random.Random(0), db.connect()
     for format_ in "avro", "AVRO", "protobuf":

@@ -57,7 +57,8 @@ def stores(install_cluster, install):
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in range(1, 6))])
-@pytest.mark.parametrize("level", [pytest.param(LEVELS[0], marks=pytest.mark.quick), *LEVELS[1:]])
+@pytest.mark.parametrize("level", [pytest.param(LEVELS[0], marks=pytest.mark.quick),
+                                   *(pytest.param(level, marks=pytest.mark.long_only) for level in LEVELS[1:])])
 @pytest.mark.sampled
 def test_the_stores_agree_with_the_model(stores, level, seed):
     model = Model(stores, level, f"{level} {seed}")
@@ -68,6 +69,7 @@ def test_the_stores_agree_with_the_model(stores, level, seed):
     assert set(+model.seen) == EVENTS
 
 
+@pytest.mark.long_only
 def test_the_history_goes_on_after_a_restore_and_a_truncate(stores):
     model = Model(stores, LEVELS[0], "restore")
     await_until(lambda: model.run(20) or any(row and row.request and row.request.result
@@ -96,8 +98,10 @@ def plant(db, function, statement):
                AS $$ BEGIN {statement}; RETURN acemq.original({", ".join(names or [])}); END $$""")
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs(long=True)
 @pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.sampled
 def test_the_model_finds_a_planted_fault(stores, fault):
     plant(stores, *FAULTS[fault])
     model = Model(stores, LEVELS[0], f"{LEVELS[0]} 0")

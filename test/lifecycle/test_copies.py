@@ -184,6 +184,7 @@ def test_a_copy_that_sends_nothing_old(db, relay_settings):
         assert copied.sql("SELECT message_id FROM acemq.outbox") == [("retired",)]
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("jobs", ["1", "4"])
 def test_nothing_is_sent_while_a_dump_is_restored(install_cluster, install, jobs):
     """By several jobs the largest tables come first and the identity last; the relay is there before any of them."""
@@ -214,6 +215,7 @@ def test_nothing_is_sent_while_a_dump_is_restored(install_cluster, install, jobs
             await_until(lambda: listener.accept()[0].close() is None, 20, "it connects", ignoring=(BlockingIOError,))
 
 
+@pytest.mark.long_only
 def test_a_structure_without_data(db, relay_settings):
     """What a framework loads for development: fenced too, and CREATE EXTENSION and the doctor say what to do."""
     db.vhost.declare("events", exchange="orders", binding="#")

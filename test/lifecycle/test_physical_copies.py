@@ -88,6 +88,7 @@ def assert_relays(db, cluster):
     assert not is_fenced(cluster)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("restore", [base_backup, standby_recovery, pytest.param(archive_recovery, marks=long)])
 def test_a_copy_takes_no_message_until_it_is_resumed(shop, other, restore):
     consume(shop, prefetch=1)

@@ -188,6 +188,7 @@ def test_a_hold_ends_with_its_savepoint(cluster, shop):
         session.rollback()
 
 
+@pytest.mark.long_only
 def test_set_tablespace(cluster, shop):
     before = await_worker(cluster, shop)
     place = make_dir(os.path.join(cluster.directory, "space"), cluster.user, 0o700)
@@ -200,6 +201,7 @@ def test_set_tablespace(cluster, shop):
         cluster.sql("DROP TABLESPACE space")
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("session", ["postgres", "shop"])
 def test_copy_by_template(cluster, shop, session):
     """The original is served again afterwards, and the copy is looked after too; also from within the original."""
@@ -575,6 +577,7 @@ def test_version(cluster, shop):
     assert re.fullmatch(r"library (\S+), SQL \1", cluster.sql("SELECT acemq.version()", dbname=shop)[0][0])
 
 
+@pytest.mark.long_only
 def test_without_preloading():
     """Functions work, and what needs the processes says what is missing."""
     with Cluster(preload="") as own:

@@ -22,6 +22,7 @@ def test_a_prepared_message_is_not_overtaken_after_its_commit(db, queue):
     assert db.vhost.get(queue, WAIT).body == b"2"
 
 
+@pytest.mark.long_only
 def test_a_copy_is_resumed_by_a_prepared_transaction(db, relay_settings):
     with restored_copy(db, relay_settings(db.vhost)) as copy:
         copy.sql("BEGIN; SELECT acemq.relay_resume(); PREPARE TRANSACTION 'resume'")

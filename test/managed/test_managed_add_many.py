@@ -91,6 +91,7 @@ def test_limits_apply_to_each_element(both):
         assert not refused[0] and refused[-1]
 
 
+@pytest.mark.long_only
 @pytest.mark.compares_installs
 def test_the_shapes_of_the_arrays(both):
     add = "SELECT acemq.outbox_add_many('e', 'k', {})"

@@ -26,6 +26,7 @@ def two_rows(either):
     return either
 
 
+@pytest.mark.long_only
 def test_outbox_claim_gets_nothing_during_a_claim_of_the_program(two_rows):
     claiming = two_rows.connect()
     assert fetch(claiming, PROGRAM) == [(1,)]
@@ -49,6 +50,7 @@ def test_a_claim_finds_the_free_rows_behind_a_long_lane(either):
     assert either.sql("SELECT id FROM acemq.outbox_claim(5)") == [(1,), (3001,)]
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("claim", [OWN, PROGRAM], ids=["own", "program"])
 def test_a_claim_looks_past_any_number_of_locked_rows(either, claim):
     """Lanes of random kinds and lengths, of which the first row or all are locked, and then one free row."""

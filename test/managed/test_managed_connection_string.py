@@ -3,6 +3,8 @@
 import itertools
 import subprocess
 
+import pytest
+
 from managed import program
 
 # No case connects.  If one did, it would look for a socket in a directory that does not exist.
@@ -15,6 +17,7 @@ def refusal(dbname):
     return done.stderr
 
 
+@pytest.mark.long_only
 def test_a_parameter_of_another_driver_is_named():
     forms = [URL + "?{}=1", URL + "?sslmode=require&{}=1&other=2", URL + "?{}=1&password=s3cret",
              "host=/nonexistent {}=1 password=s3cret", "{} = 1 host=/nonexistent",
@@ -36,6 +39,7 @@ def test_a_parameter_after_the_password_is_only_described():
         assert "parameter after the password" in refusal(dbname)
 
 
+@pytest.mark.long_only
 def test_a_password_that_looks_like_parameters_is_not_shown():
     forms = ["postgresql://app:{}@%2Fnonexistent/shop?schema=1", "mysql://app:{}@nowhere/shop?schema=1",
              URL + "?password={}&schema=1", URL + "?sslpassword={}&schema=1", "password = {} schema=1"]

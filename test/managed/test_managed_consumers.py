@@ -63,6 +63,7 @@ def test_the_caller_is_the_current_user_and_not_the_login(plain):
         assert consumer(plain)["run_as"] == alice
 
 
+@pytest.mark.long_only
 def test_the_owner_needs_no_access_to_the_schema_of_a_handler(plain):
     with role(plain, "consumer", "topology") as alice:
         plain.sql(f"CREATE SCHEMA closed AUTHORIZATION {alice}")

@@ -82,6 +82,7 @@ def test_an_outage_costs_no_attempt_and_no_delivery(own, vhost):
         assert process.logged().count("receiver: connected") == 1
 
 
+@pytest.mark.long_only
 def test_what_is_acknowledged_survives_a_crash(own, vhost):
     define(own, vhost)
     own.sql("CHECKPOINT")
@@ -212,6 +213,7 @@ def random_json(rng, depth=0):
 NAMES = ['"a"', '"\\u0061"', '"0"', '"0"', '"b"']
 
 
+@pytest.mark.long_only
 def test_the_program_finds_the_key_in_a_payload_as_the_server_does(plain, vhost):
     rng = random.Random(51)
     bodies = [random_json(rng) for _ in range(600)]
@@ -227,6 +229,7 @@ def test_the_program_finds_the_key_in_a_payload_as_the_server_does(plain, vhost)
     assert {key for (key,) in plain.sql("SELECT message_id FROM acemq.idempotency")} == expected
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("pooled", [False, True], ids=["direct", "pooled"])
 def test_sessions_are_replaced_when_a_column_changes_its_type(plain, vhost, pooled):
     plain.sql("CREATE TABLE account AS SELECT 1 AS id, 0::numeric(12, 2) AS amount; GRANT ALL ON account TO PUBLIC")
@@ -245,6 +248,7 @@ def test_sessions_are_replaced_when_a_column_changes_its_type(plain, vhost, pool
             eventually(lambda: publish(plain, {"n": 0}) or plain.value("SELECT amount::text FROM account") == "1.2345")
 
 
+@pytest.mark.long_only
 def test_a_running_process_follows_the_retention_of_keys(plain, vhost):
     def newest_key_lasts(retention):
         publish(plain, {"n": 0}, message_id=f"m{next(numbers_of_ids)}")

@@ -119,6 +119,7 @@ def test_a_frozen_relay_gets_no_hints(db):
         assert hints() == 0
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("reason", ["setting", "pooler", "full queue"])
 def test_the_relay_only_polls(plain, vhost, reason):
     vhost.declare("q")
@@ -158,6 +159,7 @@ def test_the_relay_stops_preparing_in_a_session_that_loses_its_statements(db):
     send_one(db, db.vhost)
 
 
+@pytest.mark.long_only
 def test_steady_traffic_is_claimed_in_batches(plain, vhost):
     """A slow machine makes fewer claims, and so cannot fail this.  The messages are too few for a sweep."""
     vhost.declare("q")

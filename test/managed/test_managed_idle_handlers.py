@@ -8,6 +8,7 @@ from consuming import WAIT, await_consumer, await_effects, consume, publish_numb
 HANDLERS = "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'acemq handler'"
 
 
+@pytest.mark.long_only
 def test_a_host_that_ends_idle_sessions_costs_no_attempt(plain_db):
     """Some messages find the session ended, and others may meet it as it ends."""
     db = plain_db

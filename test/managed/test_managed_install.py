@@ -98,6 +98,7 @@ def test_the_examples(db):
     assert db.vhost.count("billing") == 1
 
 
+@pytest.mark.long_only
 def test_a_schema_only_dump_takes_messages(plain):
     with plain_database(plain.cluster, "for_tests", install=False) as copy:
         psql(copy, client(plain, "pg_dump", "--schema-only"))
@@ -106,6 +107,7 @@ def test_a_schema_only_dump_takes_messages(plain):
         assert copy.sql("SELECT state, pending FROM acemq.status") == [("fenced", 1)]
 
 
+@pytest.mark.long_only
 def test_a_schema_only_dump_loses_no_update_of_the_settings(plain):
     update = "UPDATE acemq.settings SET idempotency_retention = '30d'"
     upsert = ("INSERT INTO acemq.settings (idempotency_retention) VALUES ('30d')"

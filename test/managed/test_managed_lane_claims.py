@@ -46,7 +46,9 @@ def settle_some(draw, lanes, held, failed, speed=1, share_failed=0.2):
     return published, outcomes
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(1, 12))])
+@pytest.mark.sampled
 def test_a_relay_always_has_the_beginning_of_a_lane(plain, seed):
     draw = random.Random(seed)
     lanes = fill(plain, draw)
@@ -68,6 +70,7 @@ def test_a_relay_always_has_the_beginning_of_a_lane(plain, seed):
     assert plain.sql("SELECT FROM acemq.outbox") == []
 
 
+@pytest.mark.long_only
 def test_the_shortcut_for_a_few_messages_takes_what_the_lanes_would_give(plain):
     draw, session = random.Random(1), plain.connect()
     troubles = [(None, None)] * 20 + [("1 min", None), ("-1 min", None), (None, "1 min"), (None, "-1 min")]
@@ -111,7 +114,9 @@ def add_in_random_places(db, keys, due_times):
            (keys, due_times))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(1, 12))])
+@pytest.mark.sampled
 def test_the_front_of_a_backlog_keeps_each_lane_in_order(plain, seed):
     """Three relays meet timers, failures, row locks and lost answers, with and without a search."""
     draw, lanes, locker = random.Random(seed), collections.defaultdict(list), plain.connect()

@@ -118,6 +118,7 @@ def test_each_change_of_a_function_or_another_object_ends_the_session(db):
     assert kept == ["SELECT"]
 
 
+@pytest.mark.long_only
 def test_a_failure_costs_one_check(db):
     """The check after the failure also serves the next round."""
     db.sql(f"ALTER DATABASE {db.name} SET track_functions = pl")

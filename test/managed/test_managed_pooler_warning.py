@@ -58,6 +58,7 @@ ROUTES = pytest.mark.parametrize("route, warnings", [
     ("transaction", 1), pytest.param("session", 1, marks=long_only)])
 
 
+@long_only(except_every=3)
 @ROUTES
 @pytest.mark.parametrize("access", ["operator", pytest.param("consumer", marks=long_only)])
 def test_check_warns_and_keeps_its_exit_status(plain, vhost, route, warnings, access):
@@ -71,6 +72,7 @@ def test_check_warns_and_keeps_its_exit_status(plain, vhost, route, warnings, ac
             assert done.stderr.count("process id") == done.stderr.count("provider's gateway") == warnings
 
 
+@long_only(except_every=3)
 @ROUTES
 @pytest.mark.parametrize("command", ["run", pytest.param("consume", marks=long_only)])
 def test_a_process_warns_once_however_many_sessions_its_handlers_use(plain, vhost, route, warnings, command):

@@ -34,6 +34,7 @@ def roles(session):
     return {role for (role,) in fetch(session, "SELECT run_as FROM acemq.consumers")}
 
 
+@pytest.mark.long_only
 def test_the_owner_deploys_and_so_takes_the_consumers_over(staging):
     assert roles(staging) == {OWNER}
     fetch(staging, DEPLOY)

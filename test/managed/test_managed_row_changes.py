@@ -196,6 +196,7 @@ def test_a_nested_member_is_not_taken_for_the_omitted_column(plain, secret):
         ({"j": {"a": 0, "secret": 1, "b": 2}},), ({"j": 0},)]
 
 
+@pytest.mark.long_only(except_every=4)
 @pytest.mark.parametrize("rename", ["", "ALTER TABLE t RENAME secret TO hidden"], ids=["kept", "renamed"])
 @pytest.mark.parametrize("value", ["short", "\\u"])
 def test_a_migration_after_the_writers_snapshot(plain, value, rename):
@@ -210,6 +211,7 @@ def test_a_migration_after_the_writers_snapshot(plain, value, rename):
     assert plain.value("SELECT payload -> 'after' FROM acemq.test_messages()") == {"id": 1, "added": value}
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("isolation", ["REPEATABLE READ", "SERIALIZABLE"])
 def test_a_table_that_is_newer_than_the_writers_snapshot(plain, isolation):
     """The event is the one that a later transaction publishes, or the write is refused until it is retried."""

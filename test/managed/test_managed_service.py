@@ -58,6 +58,7 @@ def test_alive_over_a_real_minute(plain, cut_off):
             assert not is_alive(frozen)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("abstract", [False, True])
 def test_the_watchdog_hears_from_the_loop(cut_off, abstract):
     name = os.path.join(processes.new_dir("notify"), "socket")
@@ -78,6 +79,7 @@ def test_the_unit_restarts_the_relay_and_runs_it_as_the_user_of_the_package():
     assert f"/nonexistent {service['User']}\n" in (debian / "acemq-relay.postinst").read_text()
 
 
+@pytest.mark.long_only
 def test_it_finds_the_primary_in_a_list_of_hosts(plain, vhost):
     vhost.declare("q")
     standby = Cluster(preload=None)

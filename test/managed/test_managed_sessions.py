@@ -213,6 +213,7 @@ def test_what_one_call_leaves_fails_no_other_message(plain, vhost):
     assert plain.value("SELECT array_agg(error_code ORDER BY id) FROM acemq.dead_letter") == [*failing.values()]
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("argument, options", [("jsonb", {}), ("VARIADIC jsonb[]", {"batch_size": 3})])
 def test_an_immutable_handler_is_not_called_for_a_duplicate(plain, vhost, argument, options):
     plain.sql(f"""{INVOICES}; CREATE FUNCTION store() RETURNS void LANGUAGE sql AS 'INSERT INTO invoices VALUES (1)';
@@ -256,6 +257,7 @@ def test_a_handler_that_ends_its_backend_lets_other_messages_pass(plain, vhost):
         assert sorted(await_numbers(plain, 9)) == list(range(1, 10))
 
 
+@pytest.mark.long_only
 def test_read_only_spells_cost_no_attempt_and_few_errors(plain, vhost):
     define(plain, vhost, concurrency=2)
     with pool(plain.cluster) as pooler, relay(plain, **pooler.environment()):

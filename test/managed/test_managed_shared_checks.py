@@ -88,6 +88,7 @@ def test_checks_take_a_bounded_share_of_the_time(plain, vhost, consumers, pooled
         assert plain.value("SELECT last_value FROM checks") < 50 + 20 * (time.monotonic() - began)
 
 
+@pytest.mark.long_only
 @TRAFFIC
 def test_each_message_meets_the_migrations_before_it(plain, vhost, consumers, pooled, by_size):
     """Migrations commit before, during and after checks.  An id begins with the least scale that its call must find."""

@@ -32,6 +32,7 @@ def await_connected(db, relays):
     await_until(lambda: db.value("SELECT count(*) FROM acemq.relays WHERE status ->> 'state' = 'idle'") == relays, WAIT)
 
 
+@pytest.mark.long_only
 def test_a_process_on_another_virtual_host_is_reported(db, broker):
     other = broker.vhost()
     with role(db, "consumer") as handlers:
@@ -54,6 +55,7 @@ def test_a_process_on_another_virtual_host_is_reported(db, broker):
     broker.delete_vhost(other)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("names, ok", [(("rabbit@one", "rabbit@two"), True), (("production", "staging"), False)])
 def test_clusters_are_told_apart_by_names_that_were_given(plain, vhost, broker, names, ok):
     """Each node of a cluster without a name reports its own."""
@@ -86,6 +88,7 @@ def test_check_accepts_a_role_that_only_consumes(plain, vhost):
         assert status == 1 and "does not fit schema version 0.1.0" in said
 
 
+@pytest.mark.long_only
 def test_the_log_has_the_beginning_and_the_end_of_a_problem(db):
     with role(db, "consumer") as handlers:
         db.sql(f"ALTER ROLE {handlers} CONNECTION LIMIT 1")
@@ -106,6 +109,7 @@ def test_the_log_has_the_beginning_and_the_end_of_a_problem(db):
                 assert re.match(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} UTC acemq-relay: ", line)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("is_journal", [True, False])
 def test_only_the_journal_gets_no_times(plain, vhost, is_journal):
     relay = Relay(plain, vhost)

@@ -104,6 +104,7 @@ def test_a_silent_broker_and_silent_relays_are_named(plain, vhost, broker):
                 await_complaint(plain, "access to the outbox", "its lease lasts until")
 
 
+@pytest.mark.long_only
 def test_the_doctor_sees_an_old_transaction_of_another_role(db):
     session = db.connect()
     ((pid,),) = fetch(session, "SELECT pg_backend_pid() FROM pg_current_xact_id()")

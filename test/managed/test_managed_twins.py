@@ -56,6 +56,7 @@ def test_every_odd_header(both, via):
         assert outcome(both[1], *call) == outcome(both[0], *call), headers
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.compares_installs
 def test_row_changes(both):
     changes = """

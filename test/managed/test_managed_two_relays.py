@@ -97,6 +97,7 @@ def is_bound(vhost):
     return bool(vhost.drain("q"))
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("stale, newer, killed", [
     ("bind", "unbind", False), ("unbind", "bind", False), ("bind", "unbind", True)])
 def test_a_late_request_does_not_undo_a_newer_declaration(plain, vhost, proxy, stale, newer, killed):

@@ -59,6 +59,7 @@ def test_the_queues_of_consumers_and_applications(db):
     await_clean_doctor(db)
 
 
+@pytest.mark.long_only
 def test_it_leaves_out_what_the_alert_does_and_reads_few_rows(db):
     consume_to_table(db, "RAISE 'declined';", returns="jsonb", mode="serve", max_attempts=1)
     publish(db, {}, message_id="m", reply_to=db.vhost.declare("out"))
@@ -107,6 +108,7 @@ def test_the_expired_requests_of_a_responder_that_was_away(db):
     assert findings(db)[CHECK] == '1 with dead or parked messages: queue "limited.dlq" holds 1'
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("reply_to, is_reported", [
     ("acemq.saga.s", False), pytest.param("other", True, marks=pytest.mark.long_only)])
 def test_a_request_that_expires_behind_a_slow_one(db, reply_to, is_reported):

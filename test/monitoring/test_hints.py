@@ -11,6 +11,7 @@ from doctor import await_clean_doctor, await_finding, findings, hint, statements
 from manual import code_blocks
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_the_worst_consumer_is_named(db):
     for name, count in ("a", 10), ("b", 25):

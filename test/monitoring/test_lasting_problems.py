@@ -137,6 +137,7 @@ def test_queues_that_cannot_be_counted(clocked, obstacle):
     hurry_until(db, lambda: findings(db) == counted)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_queue_that_has_yet_to_be_counted_fails_nothing(db):
     call(db, "relay_pause")

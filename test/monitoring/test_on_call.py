@@ -11,6 +11,7 @@ from proxy import Proxy
 from wall_clock import clocked_database
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_declared_queues(db):
     with role(db, "operator") as operator:

@@ -106,6 +106,7 @@ def test_label_sets_are_bounded(db):
     assert metric(db, "request.total", routing_key="(other)") == 4
 
 
+@pytest.mark.long_only
 def test_duration_histograms(db):
     consume(db, "PERFORM pg_sleep(m.payload::float8); RETURN '1';", returns="jsonb", mode="serve")
     durations = {"consume": []} if db.is_plain else {"consume": [], "request": []}

@@ -46,12 +46,14 @@ def test_both_installs_send_what_a_held_backlog_hides(site, seed):
     assert backlog.by_tenant(int(message.body) for message in site.vhost.drain("all")) == expected
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("seed", seeds({1, 2}))
 @pytest.mark.sampled
 def test_claims_find_what_a_held_backlog_hides(plain, seed):
     check_claims(plain, generate(seed))
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("keys, routing_keys, due_times", [
     ("shared", "distinct", "none"), ("distinct", "shared", "shared"),
     *(pytest.param(*shape, marks=pytest.mark.long_only) for shape in [
@@ -62,6 +64,7 @@ def test_claims_find_what_a_slow_backlog_hides(plain, keys, routing_keys, due_ti
 
 @pytest.mark.long_only
 @pytest.mark.parametrize("keys, routing_keys, exchanges", sorted({shape[:3] for shape in SHAPES}))
+@pytest.mark.sampled
 def test_ten_times_the_backlog_takes_ten_times_the_reading(plain, keys, routing_keys, exchanges):
     small = check_claims(plain, Backlog(keys, routing_keys, exchanges, "none", 2 * STEP))
     plain.sql("TRUNCATE acemq.outbox RESTART IDENTITY")
@@ -102,6 +105,7 @@ def test_what_uneven_polls_leave_behind_goes_in_the_next_round(plain, seed):
     assert sum(sent[:polls]) > 4500 and sum(sent) == 5000, sent
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("event", [
     "SELECT acemq.outbox_release('freed')", "SELECT acemq.outbox_cancel('freed')",
     "UPDATE acemq.outbox SET next_attempt_at = now() WHERE message_id = 'freed'"], ids=["release", "cancel", "retry"])

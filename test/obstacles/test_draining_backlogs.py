@@ -80,7 +80,7 @@ def test_mails_pass_an_import_that_is_already_there(plain, length, layout):
     assert mails <= set(drain.sent)
 
 
-@pytest.mark.long_only(except_every=5)
+@pytest.mark.long_only
 @pytest.mark.parametrize("length", [20, 1, *around(16)])
 def test_mails_pass_an_import_that_is_faster_than_the_relay(plain, length):
     drain = Drain(plain)
@@ -91,10 +91,11 @@ def test_mails_pass_an_import_that_is_faster_than_the_relay(plain, length):
         assert mail <= set(drain.sent)
 
 
-@pytest.mark.long_only(except_every=12)
+@pytest.mark.long_only
 @pytest.mark.parametrize("older, count, length", [
     (kind, *shape) for kind in ("scheduled", "immediate")
     for shape in [(3000, 1), (3000, 15), (3000, 17), *((count, 1) for count in around(64))]])
+@pytest.mark.sampled
 def test_a_backlog_does_not_wait_for_a_newer_one_of_the_other_kind(plain, older, count, length):
     drain = Drain(plain)
     first = drain.add(count, "'older'", f"n / {length}", is_scheduled=older == "scheduled")["older"]
@@ -123,7 +124,7 @@ def test_live_traffic_does_not_make_a_drain_search_at_full_pace(undisturbed, is_
     assert drain.rows_read < 8 * (DRAIN_STEP + 5 * drain.claims.window)
 
 
-@pytest.mark.long_only(except_every=3)
+@pytest.mark.long_only
 @pytest.mark.parametrize("is_mail", ["mod(n, 100) = 0", "mod(n, 20) = 0", "n BETWEEN 9000 AND 10000"])
 def test_a_small_backlog_does_not_take_as_long_as_a_large_one(plain, is_mail):
     drain = Drain(plain)
@@ -132,6 +133,7 @@ def test_a_small_backlog_does_not_take_as_long_as_a_large_one(plain, is_mail):
     assert mails <= set(drain.sent)
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("event, within_ms", [
     ("SELECT acemq.outbox_add('mail', '', '1')", 100),
     ("UPDATE acemq.outbox SET not_before = now() WHERE id = 1", 100),

@@ -35,8 +35,9 @@ def await_failure(site):
     await_until(lambda: site.value("SELECT attempts FROM acemq.outbox") == 1, 60, site.status)
 
 
-@pytest.mark.long_only(except_every=9)
+@pytest.mark.long_only
 @pytest.mark.parametrize("failures", SEQUENCES, ids=", ".join)
+@pytest.mark.sampled
 def test_a_failed_message_is_cancelled_unless_a_queue_has_it(site, failures):
     site.vhost.declare("good")
     start(site, 10, "1h")

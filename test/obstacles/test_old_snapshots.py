@@ -74,7 +74,9 @@ def test_no_call_reads_more_with_each_message_that_was_sent(db, left, is_schedul
     assert claims.rows_read < 1000
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(1, 10))])
+@pytest.mark.sampled
 def test_the_bookmark_hides_no_message(db, seed):
     """Messages are sent, retired, released and committed late, far apart.  A claim gets all that are free."""
     draw, claims, writers = random.Random(seed), Claims(db), []

@@ -53,6 +53,7 @@ def test_a_connection_limit_stops_no_declaration_and_no_message(site, limit, sch
     assert site.vhost.count("a") >= 1 and site.vhost.count("b") >= 1
 
 
+@pytest.mark.long_only
 def test_the_relay_takes_the_connection_of_another_job(site):
     with contextlib.ExitStack() as stack:
         site.start()
@@ -101,6 +102,7 @@ def test_more_queues_hang_than_the_poller_has_channels(site):
         await_queues(site, {**dict.fromkeys(names, (None, None)), names[-1]: (0, 0)})
 
 
+@pytest.mark.long_only
 def test_a_quorum_queue_that_does_not_answer_is_not_counted_as_empty(site):
     site.vhost.declare("slow", x_queue_type="quorum")
     publish_numbers(site, range(3), "slow")

@@ -172,6 +172,7 @@ def test_what_we_declare_is_what_others_declare(client):
     assert client("body", 0) == "later"
 
 
+@pytest.mark.long_only
 def test_a_denial_closes_the_channel_and_nothing_else(client):
     declare_ladder(client)
     put(client.vhost, "acemq.schedule.due")
@@ -416,6 +417,7 @@ def test_an_exclusive_consumer(client):
     assert client("lost") == "0 "
 
 
+@pytest.mark.long_only
 def test_a_broker_that_does_not_answer(client):
     client.vhost.declare("q")
     assert client("open", TOPOLOGY) == "1"

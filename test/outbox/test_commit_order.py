@@ -207,6 +207,7 @@ def test_a_backend_is_held_at_each_step_of_its_commit(stage, by_size):
     check_stories(stage, ONE_PHASE, by_size(gate=2, release=10, long=80))
 
 
+@pytest.mark.long_only
 def test_a_backend_is_held_at_each_step_of_two_phases(two_phase, stage, by_size):
     check_stories(stage, TWO_PHASES, by_size(gate=1, release=6, long=40))
 

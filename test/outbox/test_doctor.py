@@ -214,6 +214,7 @@ def test_a_token_as_the_password(db, queue, broker, cluster):
     await_until(lambda: "more than 16384 bytes" in report(db)["broker"][1], 15, lambda: str(report(db)["broker"]))
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("mode, words, hint_words", [
     (0o600, "refuses the login", "acemq.password_file"),
     (0o644, "acemq.password_file must be", "reload"),
@@ -241,6 +242,7 @@ def test_held_lane(db, queue):
     assert report(db)["backlog"][1].startswith(("1 message is waiting", "about 1 message is waiting"))
 
 
+@pytest.mark.long_only
 def test_two_held_lanes(db, queue):
     db.configure(retry_delay="1h", retry_delay_max="1h")
     db.await_state("idle", "relaying")

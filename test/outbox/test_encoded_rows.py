@@ -31,6 +31,7 @@ def test_properties_are_sent_as_stored(quick):
     assert dict(message.headers) == {"x-acemq-attempt": 3, "long": "x" * 50000}
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("message_id", ["same", None])
 def test_equal_ids_are_pipelined(quick, broker, message_id):
     queue = quick.vhost.declare("work")
@@ -40,6 +41,7 @@ def test_equal_ids_are_pipelined(quick, broker, message_id):
     assert [int(message.body) for message in quick.vhost.drain(queue, 200, 30)] == list(range(1, 201))
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("the consumers of the plain install use only the default exchange", cases=["dlx"])
 @pytest.mark.parametrize("exchange", ["dlx", pytest.param("", id="default", marks=pytest.mark.long_only)])
 def test_each_destination_is_a_lane(quick, exchange):
@@ -69,6 +71,7 @@ def test_a_reply_that_nobody_waits_for_is_done(quick):
     assert quick.status()["failed"] == 0
 
 
+@pytest.mark.long_only
 def test_a_given_correlation_id_is_a_property_too(db):
     queue = db.vhost.declare("work")
     for given, expected in [("basket-3", "basket-3"), (None, None), ("x" * 255, "x" * 255), ("x" * 256, None)]:

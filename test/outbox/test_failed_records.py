@@ -428,6 +428,7 @@ def test_sweep_tells_of_a_held_lane(patient):
     assert "outbox_pending" in raised.value.diag.message_hint and "outbox_release" in raised.value.diag.message_hint
 
 
+@pytest.mark.long_only
 def test_not_before(db):
     """A row waits until it is due, holds nobody meanwhile, and can be cancelled until then."""
     queue = db.vhost.declare("events", exchange="orders", binding="#")
@@ -444,6 +445,7 @@ def test_not_before(db):
     assert db.vhost.drain(queue) == []
 
 
+@pytest.mark.long_only
 def test_a_record_that_ends_the_connection(quick):
     """
     The broker answers a malformed direct reply-to address with an internal
@@ -555,6 +557,7 @@ def test_a_nacked_message_cannot_be_cancelled(quick):
     assert nacked in ids(vhost.drain(good))
 
 
+@pytest.mark.long_only
 def test_properties_that_close_the_channel(quick):
     """Forty keys of one exchange with a header that the broker refuses: another exchange hardly notices."""
     db, vhost = quick, quick.vhost
@@ -572,6 +575,7 @@ def test_properties_that_close_the_channel(quick):
     assert set(collector.ids) == sent
 
 
+@pytest.mark.long_only
 def test_many_keys_on_a_new_connection(db):
     """All of 3,000 keys wait for the first message to their exchange, and then no longer."""
     queue = db.vhost.declare("events", exchange="orders", binding="#")

@@ -52,6 +52,7 @@ def test_a_key_waits_for_its_binding(shop):
     assert arrived(shop, 2) == ["placed 1", "paid 1"]
 
 
+@pytest.mark.long_only
 def test_the_doctors_recipe_covers_one_unread_routing_key(shop):
     hold(shop)
     ((detail, hint),) = await_until(lambda: shop.sql(
@@ -129,6 +130,7 @@ def deploy_again(db):
     await_until(lambda: not db.sql("SELECT FROM acemq.declaration_repeat"), 2 * WAIT)
 
 
+@pytest.mark.long_only
 def test_an_unchanged_deploy_leaves_held_keys_alone(shop):
     shop.configure(retry_delay_max="1h")
     store_held_keys(shop, 20)

@@ -12,6 +12,7 @@ def complaints(db):
     return db.sql("""SELECT detail FROM acemq.doctor() WHERE NOT ok AND "check" IN ('ladder', 'scheduler')""")
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("limit", ['<<"max-length">>, 20',
                                    pytest.param('<<"max-length-bytes">>, 20', marks=pytest.mark.long_only)])

@@ -62,6 +62,7 @@ def add_unsendable(db):
     await_until(lambda: db.value("SELECT max(attempts) FROM acemq.outbox_pending") == 1, what="the row has failed")
 
 
+@pytest.mark.long_only
 def test_sweep_returns_when_all_is_sent(db, queue):
     for _ in range(50):
         add(db)
@@ -84,6 +85,7 @@ def test_sweep_counts_what_waits_for_it(db, queue):
     assert waited <= 5000
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("isolation", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
 def test_sweep_looks_with_fresh_snapshots(db, queue, isolation):
     """What others commit after our snapshot is waited for, what they send is seen, our own rows do not count."""
@@ -137,6 +139,7 @@ def test_sweep_follows_a_resume(db, queue):
         assert db.vhost.count(queue) == number + 1
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("acemq-relay has no setting acemq.relay")
 def test_sweep_follows_a_setting(db, queue):
     """Also the other switch: it goes to the worker by a reload."""
@@ -298,6 +301,7 @@ def test_sweep_can_be_cancelled(db, queue):
 # -- cancel ------------------------------------------------------------------
 
 
+@pytest.mark.long_only
 def test_cancelled_is_never_sent(db, queue):
     due = db.value("SELECT clock_timestamp() + interval '5 s'")
     add(db, "no", not_before=due)
@@ -391,6 +395,7 @@ def test_cancel_and_relay_agree(db, queue, long_run):
 # -- retired -----------------------------------------------------------------
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("call", ["outbox_release('first')", "outbox_release_all('late')", "outbox_release_all()"])
 def test_released_goes_out(db, queue, call):
     restart_worker(db, RETRY)

@@ -37,6 +37,7 @@ def queue(db):
     return queue
 
 
+@pytest.mark.long_only
 def test_outcomes_by_destination(db, queue):
     """Counted where they belong, and together as many as status says."""
     db.sql("SELECT acemq.outbox_add('orders', 'order.' || n % 3, '1') FROM generate_series(1, 30) n")
@@ -158,6 +159,7 @@ def test_held_lane(db, queue):
     await_metric(db, "acemq.outbox.held.age", lambda age: age == 0)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_housekeeping_keeps_what_has_not_expired(db, queue):
     db.configure(outbox_retention="1h")
@@ -175,6 +177,7 @@ def await_purged(db, table, count, timeout=20):
     await_metric(db, f"acemq.{table}.purged.total", lambda total: total == (None if db.is_plain else count))
 
 
+@pytest.mark.long_only
 def test_what_housekeeping_removed(db, queue):
     db.sql("SELECT acemq.idempotency_claim('key ' || n, '1 ms') FROM generate_series(1, 700) n")
     db.configure(outbox_retention="1s")
@@ -256,6 +259,7 @@ def test_names_beyond_ascii(cluster, broker, relay_settings):
                     lambda: f"published: {counts_by_key(cursor, 'published')}")
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("encoding", ["EUC_JP", "SQL_ASCII"])
 @pytest.mark.extension_only("the plain install needs UTF-8")
 def test_headers_beyond_ascii(cluster, broker, relay_settings, encoding):
@@ -288,6 +292,7 @@ def test_names_that_are_no_text(cluster, broker, relay_settings):
         assert [key for key, _ in counts_by_key(cursor, "failed")] == ["caf?"], "one, or a reader would see the same metric twice"
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("encoding, key", [("LATIN1", "schl\u00fcssel"), ("EUC_JP", "\u65e5\u672c"), ("SQL_ASCII", "schl\u00fcssel")])
 @pytest.mark.extension_only("the plain install needs UTF-8")
 def test_errors_beyond_ascii(cluster, broker, relay_settings, encoding, key):

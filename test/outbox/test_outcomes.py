@@ -26,6 +26,7 @@ def by_headers(db):
     return queue
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("second_body", ['"B"', '"A"'])
 def test_a_return_is_not_matched_to_another_row_with_its_id(db, by_headers, second_body):
     db.sql("""SELECT acemq.outbox_add('h', 'k', '0', headers => '{"go": "yes"}')""")
@@ -46,6 +47,7 @@ def test_a_return_is_not_matched_to_another_scheduled_message_with_its_id(db, by
     assert len(db.vhost.drain(by_headers, 5)) == 5
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("sender", ["relay", "scheduler"])
 def test_a_direct_reply_is_sent_once(db, sender):
     requests, replies = db.vhost.declare("requests"), []
@@ -110,6 +112,7 @@ def test_an_expired_token_costs_no_attempt(oauth, db):
     assert ladder.counters(db)[0] == 0, "it took no detour"
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("source", ["outbox", "another service"])
 def test_the_ladder_is_never_early(db, source):
     queue = db.vhost.declare("events", exchange="orders")

@@ -17,6 +17,7 @@ def partition(key, partitions):
     return value % partitions
 
 
+@pytest.mark.long_only(except_every=4)
 @pytest.mark.extension_only("the plain install needs a database in UTF-8", cases=["LATIN1", "EUC_JP", "SQL_ASCII"])
 @pytest.mark.parametrize("encoding", LETTERS)
 def test_keys_outside_ascii(cluster, module_db, encoding):

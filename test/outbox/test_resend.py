@@ -34,6 +34,7 @@ def keeping(db):
     return db
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in (1, 2, 3))])
 def test_each_lane_arrives_as_it_did(keeping, seed):
     """Some messages fall due behind later ones.  A body is the name of its lane.
@@ -72,6 +73,7 @@ def test_each_lane_arrives_as_it_did(keeping, seed):
     assert [db.vhost.count(queue) for queue in ("events", "again")] == [0, 0]
 
 
+@pytest.mark.long_only
 def test_a_call_that_commits_late_is_sent_in_order(keeping, long_run):
     db, count = keeping, 20_000 if long_run else 2_000
     db.sql(KEPT, (count,))
@@ -86,6 +88,7 @@ def test_a_call_that_commits_late_is_sent_in_order(keeping, long_run):
     await_until(lambda: db.value("SELECT pending FROM acemq.status") == 0, WAIT)
 
 
+@pytest.mark.long_only
 def test_the_arguments_select_and_no_mistake_widens_them(keeping):
     db = keeping
     hours = db.value("SELECT ARRAY(SELECT now() - n * interval '1 h' FROM generate_series(0, 25) n)")

@@ -240,6 +240,7 @@ def test_cancelled_before_it_is_on_the_wire(db, ladder):
     assert db.vhost.count("acemq.schedule.1m") == 0
 
 
+@pytest.mark.long_only
 def test_many_at_once(db, ladder):
     """A thousand rows share the channel and keep their order; a rolled back one is not among them."""
     db.sql("SELECT acemq.schedule_in('5 min', 'mail', 'k', to_jsonb(n), message_id => n::text, via => 'ladder')"

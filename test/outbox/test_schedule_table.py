@@ -104,6 +104,7 @@ def test_order_of_a_lane_is_that_of_the_due_times(db, queue):
         in_order(came)
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("acemq-relay sends messages with past due times in the order of adding")
 def test_order_of_what_became_due_in_a_pause(db, queue):
     """It leaves in the order of the due times too, before the relay has seen any of it and after a new start."""
@@ -260,6 +261,7 @@ def test_the_message_is_an_ordinary_one(db, queue):
     assert [status[f"ladder_{name}"] for name in ("scheduled", "hops", "delivered")] == [0, 0, 0]
 
 
+@pytest.mark.long_only
 def test_cancelled_until_it_is_on_the_wire(db, queue):
     """Cancels race with due times: each message is sent or cancelled, never both, never neither."""
     ledger = Ledger()

@@ -259,6 +259,7 @@ def test_malformed_messages(db, queue, broker):
     assert db.status()["scheduler"] == "consuming"
 
 
+@pytest.mark.long_only
 def test_bodies(db, queue):
     """Of others, for whom acemq.max_body_size is not meant; more than fit into memory together, among small ones."""
     db.configure(max_body_size="1MB")
@@ -338,6 +339,7 @@ def test_a_paused_relay_and_a_locked_table(db, queue):
         assert db.status()["scheduler"] == "consuming"
 
 
+@pytest.mark.long_only
 def test_a_copy_keeps_away(db, queue, relay_settings):
     """A database whose identity is another's has no connection at all, until it is told that it may."""
     with restored_copy(db, relay_settings(db.vhost)) as copy:

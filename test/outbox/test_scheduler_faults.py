@@ -41,6 +41,7 @@ def await_problem(db, words):
                        lambda: f"status tells of \"{words}\": {db.status()['scheduler_problem']}")
 
 
+@pytest.mark.long_only
 def test_the_control_queue_is_deleted(db, queue):
     """And once more while the first time is still being shown."""
     mark = db.cluster.log_mark()
@@ -98,6 +99,7 @@ def good_ones_come(db, queue, number):
     return took < 8
 
 
+@pytest.mark.long_only
 def test_one_bad_exchange_harms_nobody_else(db, queue):
     """Many to exchanges that are missing or may not be published to, among many good ones of several exchanges."""
     with db.vhost.channel() as channel:
@@ -168,6 +170,7 @@ def test_an_exchange_that_goes_while_it_is_trusted(db, queue):
     await_until(lambda: counters(db) == (1, 2 + 29, 0), what=lambda: counters(db))
 
 
+@pytest.mark.long_only
 def test_the_broker_restarts(db, queue, broker):
     """What was in the control queue arrives, and what is put there afterwards."""
     db.reload(scheduler="off")
@@ -188,6 +191,7 @@ def test_the_broker_restarts(db, queue, broker):
                     lambda: f"{len(set(collector.ids))} of 201")
 
 
+@pytest.mark.long_only
 def test_connections_cut_between_publish_and_ack(db, queue, broker, long_run):
     """The broker delivers again what was not settled: copies have the same id, and are no more than that."""
     silent = db.vhost.declare("silent", exchange="hush", binding="#")

@@ -19,6 +19,7 @@ def queue(db):
     return queue
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("name", ["CC", "BCC"])
 def test_copies_at_every_hop(db, queue, name):
     """The broker routes by these headers: a message that names the control queue in one would multiply itself."""
@@ -112,6 +113,7 @@ def test_no_right_to_the_default_exchange(db, queue, broker):
         broker.ctl("set_permissions", "-p", db.vhost.name, "acemq", ".*", ".*", ".*")
 
 
+@pytest.mark.long_only
 def test_a_rung_that_refuses(db, queue, broker):
     """What is due does not wait behind fifty that a rung does not take."""
     broker.ctl("set_policy", "-p", db.vhost.name, "full", r"^acemq\.schedule\.1h$",

@@ -152,6 +152,7 @@ def test_a_backlog_that_drains_slowly_is_no_stall(site, due, later):
     await_until(drained, 120, interval=0.2)
 
 
+@pytest.mark.long_only
 def test_failures_are_all_counted_but_not_all_logged(site):
     site.start()
     site.sql("SELECT acemq.outbox_add('', 'nowhere' || n, '1') FROM generate_series(1, 100) n")
@@ -160,6 +161,7 @@ def test_failures_are_all_counted_but_not_all_logged(site):
     assert 1 <= site.logged().count("could not publish message") <= 7
 
 
+@pytest.mark.long_only
 def test_a_reply_goes_to_a_queue_or_else_to_an_exchange_and_key(site):
     site.vhost.declare("a/b")
     site.vhost.declare("q", "e", "k")

@@ -77,6 +77,7 @@ def rows(server, install, table):
         yield Table(db, table)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("install, table", CASES)
 def test_a_purge_goes_on_where_it_was_and_starts_over_later(rows):
     rows.add(MANY)

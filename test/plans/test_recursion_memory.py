@@ -59,6 +59,7 @@ def test_registering_a_small_schema(offline, case):
     assert growth_mb(offline, REGISTRATIONS[case]) < MAX_GROWTH_MB
 
 
+@pytest.mark.long_only
 def test_the_routes_of_many_declarations(offline):
     """The relay asks for all of them after a restart of the broker."""
     offline.sql("""SELECT acemq.declare_exchange('e');

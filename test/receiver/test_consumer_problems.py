@@ -55,6 +55,7 @@ def test_messages_that_wait_behind_slow_ones_are_no_problem(db):
     assert consumer(db)["problem"] is None
 
 
+@pytest.mark.long_only
 def test_a_misspelt_ordering_key_is_counted_and_reported(db):
     def send(count, **headers):
         before = consumer(db)["acked"]
@@ -99,6 +100,7 @@ def test_refused_requests_are_told_from_failures(db):
     eventually(lambda: metric(db, "acemq.queue.refused.messages") == {"queued.dlq": 12})
 
 
+@pytest.mark.long_only
 def test_a_column_that_a_responder_does_not_fill_is_no_refusal(db):
     db.sql("CREATE TABLE payments (currency text NOT NULL)")
     db.vhost.declare("replies")
@@ -131,6 +133,7 @@ def warnings_of(db, statement, parameters=None):
         return [notice.splitlines()[0].removeprefix("WARNING:  ") for notice in session.notices]
 
 
+@pytest.mark.long_only
 def test_a_duration_without_a_unit_gets_a_warning(db):
     define = f"SELECT acemq.consumer_define('q', 'q', '{handler(db)}', %s)"
     assert warnings_of(db, define, ['{"timeout": 30000}']) == [

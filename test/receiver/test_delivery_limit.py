@@ -219,6 +219,7 @@ def test_a_message_with_a_user_id_is_parked_rather_than_copied_without_it(db):
     await_consumer(db, parked=1, acked=0, in_flight=0)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("ordered_by", ["none", "routing_key"])
 def test_a_classic_queue_counts_nothing(db, ordered_by):
     """The header was forwarded from a quorum queue, which writes it as a 64-bit integer."""

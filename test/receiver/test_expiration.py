@@ -66,6 +66,7 @@ def test_an_expired_request_gets_no_answer(db):
     assert db.vhost.get("q.dlq", WAIT).headers["x-acemq-error"] == EXPIRED
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("ordered_by", ["none", "routing_key"])
 def test_no_retry_is_planned_beyond_the_expiration(db, ordered_by):
     consume(db, "RAISE 'boom';", on_error="dead_letter",
@@ -104,6 +105,7 @@ def pause_and_resume(db):
     call(db, "consumer_resume", "q")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("name, value", [("user_id", "acemq"), ("expiration", "600000")])
 def test_pauses_cost_no_property_and_keep_within_the_delivery_limit(db, name, value):
     db.vhost.declare("q", x_queue_type="quorum", x_delivery_limit=3)

@@ -35,6 +35,7 @@ def test_order_across_processes_and_retries(db, long_run):
     assert_clean(db)
 
 
+@pytest.mark.long_only
 def test_order_across_faults(db):
     db.vhost.declare("q", x_queue_type="quorum")
     consume(db, "PERFORM pg_sleep(0.005);", declare=False, ordered_by="payload:key", concurrency=3)
@@ -76,6 +77,7 @@ def test_a_retry_holds_back_only_its_key(db):
     assert numbers(db) == [2, 3]
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_later_messages_wait_for_one_that_has_failed(db):
     consume(db, "IF m.payload ->> 'n' = '1' THEN RAISE 'not yet'; END IF;", ordered_by="payload:key")
@@ -88,6 +90,7 @@ def test_later_messages_wait_for_one_that_has_failed(db):
     assert_clean(db)
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_which_definitions_stop_by_default(db):
     def on_error(function, *arguments, **options):
@@ -125,6 +128,7 @@ def test_a_single_active_consumer_hands_over_in_order(db):
     assert consumer(db, "a")["acked"] > 0 and consumer(db, "b")["acked"] > 0
 
 
+@pytest.mark.long_only
 def test_it_waits_for_a_connection_that_still_holds_messages(db):
     """As after a failover, when the broker has not yet noticed that the old primary is gone."""
     db.vhost.declare("q", x_queue_type="quorum")
@@ -139,6 +143,7 @@ def test_it_waits_for_a_connection_that_still_holds_messages(db):
     assert await_numbers(db, 10) == list(range(10))
 
 
+@pytest.mark.long_only
 def test_a_key_that_cannot_be_read_at_once(db):
     """Behind a claim check it takes a transaction, which the worker skips while the outbox is locked."""
     db.vhost.declare("q")
@@ -191,6 +196,7 @@ def test_random_work_on_a_small_pool(db, long_run):
         assert_keys_ascend(handled, rounds * 40, 5)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.extension_only("acemq-relay cannot take back calls sent ahead: see test_managed_handlers.py")
 @pytest.mark.parametrize("ordered_by, held", [("none", [300]), ("payload:key", [300, 350])])
 def test_short_messages_do_not_wait_behind_a_long_one(db, ordered_by, held):

@@ -86,6 +86,7 @@ def stalled_log(broker):
         broker.eval("ok = sys:resume(ra_log_wal)")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("end, prefetch, ready", [
     pytest.param(pause, 100, 200, marks=pytest.mark.both_installs),
     *(pytest.param(*case, marks=pytest.mark.long_only) for case in (

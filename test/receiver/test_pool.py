@@ -134,6 +134,7 @@ def test_large_messages_wait_on_disk(db):
     assert temporary_files(db) == []
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("only the extension runs handlers in background workers, which all roles share")
 def test_a_running_handler_makes_room_for_ddl(db, cluster):
     def await_running():

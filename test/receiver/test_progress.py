@@ -60,6 +60,7 @@ def test_a_conflict_is_shown_while_it_is_being_repeated(db):
     assert 1 <= absorbed(db) <= calls(db) - 1
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("options", [{}, {"ordered_by": "payload:n"}], ids=["unordered", "ordered"])
 def test_a_locked_row_lets_the_messages_for_other_rows_pass(db, options):
     db.sql("CREATE TABLE account AS SELECT generate_series(0, 9) AS id")
@@ -127,6 +128,7 @@ def test_repeats_end_although_the_broker_takes_the_message_back(db, broker):
     assert calls(db) <= 22  # the broker may take it back during the last call too
 
 
+@pytest.mark.long_only
 def test_retries_in_place_end_although_the_broker_takes_the_message_back(db, broker):
     with consumer_timeout(broker, 1500):
         consume(db, "PERFORM pg_sleep(0.3); RAISE 'always';", on_error="dead_letter",

@@ -33,6 +33,7 @@ def test_a_group_is_that_many_subscriptions(db):
     eventually(lambda: prefetches(db) == [7])
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("function, prefetch", [("consumer_pause", 1), ("consumer_drop", 5)])
 def test_stopping_lets_the_running_handler_finish(db, function, prefetch):
     """CONSUME-002"""
@@ -75,6 +76,7 @@ def test_a_dead_letter_queue_of_another_type_is_used(db):
     assert db.vhost.get("q.parked").body == b"bound"
 
 
+@pytest.mark.long_only
 @pytest.mark.extension_only("it tests the worker's own process or settings")
 def test_a_role_that_cannot_connect(db):
     with role(db, "consumer") as name:
@@ -164,6 +166,7 @@ def test_worker_restarts_lose_no_message(db, long_run):
     assert_clean(db)
 
 
+@pytest.mark.long_only
 def test_a_lasting_failure_to_write_does_not_use_up_the_delivery_limit(db):
     db.vhost.declare("q", x_queue_type="quorum", x_delivery_limit=2)
     consume(db, "IF currval('calls') <= 4 THEN RAISE disk_full; END IF;", declare=False)
@@ -173,6 +176,7 @@ def test_a_lasting_failure_to_write_does_not_use_up_the_delivery_limit(db):
     await_consumer(db, state="consuming", problem=None, retried=0)
 
 
+@pytest.mark.long_only
 def test_a_broker_restart(db, broker):
     consume(db)
     broker.stop_app()
@@ -195,6 +199,7 @@ def test_a_queue_that_hangs(db, broker):
     await_consumer(db, "hung", state="consuming")
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("hung", ["q.dlq", "q.parked"])
 def test_a_hung_queue_for_copies_delays_neither_declaring_nor_consuming(db, broker, hung):
     """On RabbitMQ 4, a classic queue behaves like this while its node is down."""
@@ -264,6 +269,7 @@ def test_doctor_reports_a_consumer_whose_messages_all_fail(db):
     assert not reported()
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("code, options, problem", [("RAISE 'bad';", {"max_attempts": 1}, "were all dead-lettered"),
                                                     ("", {"on_error": "dead_letter",
                                                           "ordered_by": "payload:key"}, "key that ordered_by names")])

@@ -233,6 +233,7 @@ def doubling(levels):
         for n in range(levels + 1)}}
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("definition", [
     json.dumps({"properties": {str(n): {} for n in range(30_000)}}),
     '{"not":' * 3000 + "{}" + "}" * 3000], ids=["wide", "deep"])

@@ -167,6 +167,7 @@ def other_encoding(cluster, name, encoding, install="extension"):
     cluster.sql(script() if install == "plain" else "CREATE EXTENSION acemq", dbname=name)
 
 
+@pytest.mark.long_only(except_every=4)
 @pytest.mark.extension_only("the plain install needs a database in UTF-8", cases=["LATIN1", "EUC_JP", "SQL_ASCII"])
 @pytest.mark.parametrize("encoding", ["UTF8", "LATIN1", "EUC_JP", "SQL_ASCII"])
 def test_encodings(roomy, install, encoding):

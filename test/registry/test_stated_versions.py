@@ -34,6 +34,7 @@ FILES = {"json": ("json-schema", [*layouts('é "a b" \\'), '{"default": "é \\"a
          "protobuf": ("protobuf", ['syntax = "proto3";\n\nmessage M {\n  a b = 1;\n}'])}
 
 
+@pytest.mark.long_only(except_every=4)
 @pytest.mark.parametrize("subject", FILES)
 def test_every_way_to_save_a_file_is_one_version(module_db, subject):
     kind, texts = FILES[subject]

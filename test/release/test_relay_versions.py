@@ -160,6 +160,7 @@ def test_an_upgrade_under_traffic_loses_no_message_and_no_attempt(db, old_progra
     assert by_key(dict.fromkeys(received)) == by_key(range(1, added + 1))
 
 
+@pytest.mark.long_only
 @pytest.mark.timeout(600)
 @pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
 @pytest.mark.parametrize("options", ['{}', long_only('{"ordered_by": "routing_key"}'), long_only('{"batch_size": 1}')],

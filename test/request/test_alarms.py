@@ -41,6 +41,7 @@ def test_a_blocked_replay_lets_go_of_its_messages_when_the_alarm_ends(db, broker
     assert db.value("SELECT moved FROM acemq.replay('q.dlq')") == 1
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("statement", ["resend('q.dlq', 'm20')", "replay('q.dlq')"])
 def test_a_call_that_fails_during_an_alarm_hides_no_message_from_the_next(db, broker, statement):
     dead_letters(db, 50)

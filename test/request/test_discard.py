@@ -105,6 +105,7 @@ def test_a_corrected_payload_is_labelled_as_what_it_is(db):
     assert 'resends message "application/vnd.a+json" of queue "q.parked" with a new payload' in log
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("end", ["pg_cancel_backend", "pg_terminate_backend"])
 def test_a_discard_that_is_ended_keeps_what_was_not_selected(db, end):
     dead_letters(db, 1000)
@@ -118,6 +119,7 @@ def test_a_discard_that_is_ended_keeps_what_was_not_selected(db, end):
     assert all(f'"m{n}"' in log for n in set(range(1, 1001)) - set(left))
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("frame, nth", [("basic.get", 700), ("basic.ack", 100)])
 def test_a_discard_that_is_cut_off_keeps_what_was_not_selected(db, frame, nth):
     dead_letters(db, 1000)
@@ -130,6 +132,7 @@ def test_a_discard_that_is_cut_off_keeps_what_was_not_selected(db, frame, nth):
     assert numbers(db, "q.dlq") == list(range(1, 1001, 2))
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("direction, frame, copies", [("to_broker", "basic.publish", 0), ("to_worker", "basic.ack", 1),
                                                       ("to_broker", "basic.ack", 1)])
 def test_a_resend_that_is_cut_off_keeps_the_original(db, direction, frame, copies):
@@ -154,6 +157,7 @@ def end_while_waiting(db, direction, frame, nth, statement, end):
         assert isinstance(running.exception(WAIT), psycopg2.Error)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("end", ["pg_cancel_backend", "pg_terminate_backend"])
 def test_a_resend_that_is_ended_before_the_confirm_keeps_the_original(db, end):
     dead_letters(db, 50)
@@ -162,6 +166,7 @@ def test_a_resend_that_is_ended_before_the_confirm_keeps_the_original(db, end):
     assert numbers_once_back(db, range(1, 51)) == list(range(1, 51))
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("frame, statement, selected", [
     (("to_worker", "basic.ack", 1), "SELECT acemq.resend('q.dlq', 'm20')", []),
     (("to_broker", "basic.ack", 2), "SELECT acemq.discard('q.dlq', '{m20, m30}')", [20])], ids=["resend", "discard"])

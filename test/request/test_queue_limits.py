@@ -154,6 +154,7 @@ def test_messages_that_do_not_come_back_are_reported_once(db):
         assert len(session.notices) == 1 and "fewer messages than the last call left" in session.notices[0]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("count", [34, 500])
 def test_a_replay_leaves_nothing_in_a_quorum_queue(db, count):
     for limit in (2**63 - 1, count):
@@ -170,6 +171,7 @@ def test_a_replay_leaves_nothing_in_a_quorum_queue(db, count):
     assert db.vhost.count("q") == 2 * count
 
 
+@pytest.mark.long_only
 def test_operators_who_resend_at_once_find_every_message(db):
     dead_letters(db, 200)
 

@@ -117,6 +117,7 @@ def test_every_header_kind_has_a_json_form(db):
     assert db.value("SELECT headers FROM acemq.peek('q.dlq')") == {kind: form for kind, (_, form) in kinds.items()}
 
 
+@pytest.mark.long_only
 def test_unreadable_headers_and_large_bodies_are_moved_whole(db):
     dead_letters(db, 0)
     deep = []
@@ -210,6 +211,7 @@ def test_a_replay_that_ends_in_its_filter_says_how_far_it_came(db, end):
     assert numbers(db, "q") + numbers(db, "q.dlq") == list(range(1, 1001))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("frame, nth", [("basic.publish", 700), ("basic.ack", 2)])
 def test_a_replay_that_is_cut_off_loses_nothing(db, frame, nth):
     dead_letters(db, 1200)

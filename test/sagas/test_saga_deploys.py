@@ -38,6 +38,7 @@ def test_an_uncommitted_drop_holds_up_no_other_saga(db):
     assert finished(db, start(db))["state"] == "complete"
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
 def test_concurrent_management_strands_no_run(cluster, level):
     """The second waits for the first.  It then sees its effect, or else fails to serialize."""

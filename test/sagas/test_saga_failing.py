@@ -83,6 +83,7 @@ def test_only_a_run_that_gets_past_the_step_ends_the_count(app):
     assert not is_reported(app)
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("end, reported", [("refused", False), ("canceled", False), ("timed out", True)])
 def test_remote_steps(app, end, reported):
     define(app, {"name": "pay", "action": {"routing_key": "pay"}})
@@ -96,6 +97,7 @@ def test_remote_steps(app, end, reported):
     assert is_reported(app) == reported
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("paid", [0, 190])
 def test_a_wait_that_times_out_is_an_outcome(app, paid):
     define(app, {"name": "paid", "wait": "paid", "timeout": "1 day"})
@@ -125,6 +127,7 @@ def test_a_pause_does_not_hold_a_first_step_that_is_remote(db):
     assert not is_reported(db) and finished(db, start(db))["state"] == "complete"
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("by", ["age", "id", pytest.param("retention", marks=pytest.mark.long_only)])
 def test_an_error_is_erased_with_its_run(app, by):
     def errors():

@@ -19,6 +19,7 @@ def found(db, text):
     return db.sql("SELECT message_id, state, place FROM acemq.find_message(%s)", (text,))
 
 
+@pytest.mark.long_only
 def test_a_reply_that_is_ahead_of_its_timeout_wins(db):
     """The consumer has no ordered_by, like that of an earlier release.  Replies bring their token in three ways."""
     define(db, remote(db, "a"), local(db, "b"))

@@ -82,6 +82,7 @@ def test_only_a_readable_success_settles_a_compensation(app):
     assert state(app, run) == "compensated"
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long_only) for n in range(1, 8))])
 def test_slow_services_and_an_impatient_operator(app, seed):
     """The service skips ids that have taken effect.  It refuses at times, and is slow to act and to answer."""

@@ -62,6 +62,7 @@ def test_a_missing_grant_compensates_no_order(db):
         assert finding(db, "stalled sagas") is None and stalled_metric(db) == 0
 
 
+@pytest.mark.long_only
 def test_which_errors_stall_an_action_or_a_compensation(db):
     db.sql("""CREATE TABLE checked_late (n int NOT NULL);
               CREATE TABLE guarded (); ALTER TABLE guarded ENABLE ROW LEVEL SECURITY; GRANT ALL ON guarded TO PUBLIC;
@@ -93,6 +94,7 @@ def test_a_stall_spends_no_attempt(db):
     assert (ended["failure"], ended["problem"], db.value("SELECT last_value FROM tries")) == ("no", None, 3 + 2)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("damage, repair", [
     ("REVOKE ALL ON FUNCTION b FROM PUBLIC", "GRANT ALL ON FUNCTION b TO PUBLIC"),
     ("ALTER FUNCTION b RENAME TO away", "ALTER FUNCTION away RENAME TO b")], ids=["revoked", "missing"])
@@ -161,6 +163,7 @@ def test_a_slow_step_within_its_own_timeout_is_no_problem(db):
     assert not any("no progress" in problem for problem in problems - {None}), problems
 
 
+@pytest.mark.long_only
 def test_the_doctor_names_only_functions_that_runs_may_still_need(cluster):
     with cluster.database("saga_functions") as db:
         define(db, local(db, "a"), local(db, "b"), local(db, "c"))
@@ -200,6 +203,7 @@ BROKEN_TRIGGERS = [
 BAD_VALUES = {"0": "22012", "-1": "22023", "-2": "42501"}
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("timing", ["", "INITIALLY DEFERRED"], ids=["immediate", "deferred"])
 def test_a_trigger_of_acemq_that_is_set_up_wrongly_stalls_the_run(db, timing):
     db.sql("""CREATE FUNCTION checked(n int) RETURNS int LANGUAGE plpgsql AS $$ BEGIN

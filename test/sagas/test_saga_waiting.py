@@ -151,6 +151,7 @@ def test_a_lost_timer_is_replaced_only_when_it_is_overdue(db):
     assert db.value("SELECT sent_at < now() - interval '1 day' FROM acemq.saga_run WHERE id = %s", (sleeping,))
 
 
+@pytest.mark.long_only
 def test_a_restored_copy_keeps_deadlines_and_early_signals(db, relay_settings):
     define(db, APPROVAL, {"name": "x", "wait": "x"})
     run = start(db)

@@ -141,6 +141,7 @@ def test_a_request_is_repeated_with_its_id_only_after_a_timeout(db):
         assert requests.ids[0] != requests.ids[1] == requests.ids[2]
 
 
+@pytest.mark.long_only
 def test_an_unroutable_request_is_withdrawn_at_its_timeout(db):
     """Also when that coincides with an attempt of the relay, and behind other requests."""
     db.vhost.declare_exchange("e")
@@ -162,6 +163,7 @@ def test_a_reply_must_be_empty_or_json(db):
         assert (run["state"], run["data"].get("ok")) == (state, ok)
 
 
+@pytest.mark.long_only
 def test_a_slow_sql_responder_answers_a_later_attempt(db):
     define(db, remote(db, "charge", timeout="1 s", attempts=6), local(db, "length"))
     call(db, "consumer_create", "charge", "charge", "public.charge", mode="serve")
@@ -185,6 +187,7 @@ def test_cancel_before_and_inside_a_local_step(db):
     assert journals(db) == {1: "a b undo_b undo_a"}
 
 
+@pytest.mark.long_only
 def test_the_first_answer_counts_however_early_it_comes(db, long_run):
     count = 1000 if long_run else 100
     define(db, remote(db, "a"), local(db, "b"))

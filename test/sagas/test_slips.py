@@ -88,6 +88,7 @@ def test_an_itinerary_is_followed_and_outranks_a_route(db):
     assert_clean(db, "p.b")
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("slip", [route(1), itinerary([stop("b"), stop("c")], done=[stop("a")])], ids=["route", "slip"])
 def test_a_run_resumes_after_dead_lettering_and_replay(db, slip):
     """SLIP-003, with a SQL step between two of pika."""

@@ -143,6 +143,7 @@ def test_what_a_pipeline_is_known_to_refuse_is_a_dead_letter_at_once(scene):
     assert len(scene.dead_letters(40)) == 40
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("status, kind", [(400, "illegal_argument_exception"), (400, "json_parse_exception")])
 def test_a_refusal_in_unknown_words_is_a_dead_letter_once_the_engine_takes_another_document(scene, status, kind):
     """Until then the whole index may be at fault.  A tombstone skips the pipeline, and so proves nothing."""
@@ -247,6 +248,7 @@ def test_it_takes_only_its_prefetch_of_a_backlog_and_stops_in_an_outage(scene):
     await_until(lambda: scene.vhost.count(QUEUE) == 1600)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("number, status, left", [(signal.SIGTERM, 0, 0), (signal.SIGKILL, -9, 1)],
                          ids=["TERM", "KILL"])
 def test_a_signal_during_a_request(scene, number, status, left):
@@ -274,6 +276,7 @@ def test_a_silent_engine_is_asked_again(scene, tmp_path):
     assert scene.dead_letters(0) == [] and "a" in scene.engine.written
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("is_waiting", [False, True], ids=["idle", "in an outage"])
 def test_it_exits_without_a_subscription(scene, is_waiting):
     scene.engine.whole = lambda _request: Answer(503)
@@ -317,6 +320,7 @@ def basic(login):
     return "Basic " + base64.b64encode(login.encode()).decode()
 
 
+@pytest.mark.long_only
 def test_addresses_and_logins_as_people_type_them(scene):
     for url, key, path, authorization in [
             (" http://{}/products-1/\n", "", "/products-1", None),

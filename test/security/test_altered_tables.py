@@ -70,6 +70,7 @@ def test_the_worker_reads_an_altered_outbox(db, queue, what):
     assert restarts(db) == before
 
 
+@pytest.mark.long_only(except_every=5)
 @pytest.mark.parametrize("what", OUTBOX)
 def test_a_claim_reads_an_altered_outbox(db, what):
     """What a relay outside the server asks for; a row that cannot be handed out is a failed attempt of its own."""

@@ -285,6 +285,7 @@ def test_duties_where_the_tables_were_given_away(given_away, duty):
         cursor.execute("DROP ROLE somebody")
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("duty", ["producer", "tables"])
 def test_an_owner_keeps_its_rights(given_away, duty):
     """Whatever duty is taken from it: our statements run in its place."""

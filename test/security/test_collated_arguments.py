@@ -163,6 +163,7 @@ def test_keys_and_owners_that_differ_in_case_stay_different(users):
                         FROM users WHERE n = 1""") == [(False, False, False)]
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("add", [
     "SELECT acemq.outbox_add('', 'q', '1', message_id => email, ordering_key => email) FROM users ORDER BY n",
     "SELECT acemq.outbox_add('', name, '1', message_id => email, ordering_key => email) FROM users ORDER BY n",
@@ -177,6 +178,7 @@ def test_ids_and_ordering_keys_that_differ_in_case_stay_different(users, add):
     assert users.sql(stored) == [("ANN@example.org",) * 2]
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("note", ["short", "long" * 1200], ids=["small row", "large row"])
 def test_a_trigger_sends_the_same_for_each_collation(users, note):
     """The plain install renders a large row in another way."""

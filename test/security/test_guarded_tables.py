@@ -27,6 +27,7 @@ def test_every_kind_of_statement_is_refused(cluster):
                     db.sql(statement.format(f"acemq.{table}"))
 
 
+@pytest.mark.long_only
 def test_a_subscription_writes_them_only_for_a_superuser():
     settings = {"wal_level": "logical", "wal_retrieve_retry_interval": "200ms", "max_logical_replication_workers": 8}
     with Cluster(settings) as cluster, cluster.database("source") as source:

@@ -99,6 +99,7 @@ def configured(server, broker, place, secret):
         server.sql("SELECT pg_reload_conf()")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("place", [in_url, in_password_file, in_key_file], ids=lambda place: place.__name__)
 def test_a_secret_that_does_not_work(server, broker, place):
     """Refused by the broker or of no use: the attempt is told of, with everything but the secret."""
@@ -156,6 +157,7 @@ def test_a_refused_url_is_not_repeated(server):
             assert "sesame" not in words, statement
 
 
+@pytest.mark.long_only
 def test_files_that_others_can_read_or_change(server, broker):
     """A password file that is readable by group or others, or is no regular file, is not used."""
     vhost = broker.vhost()

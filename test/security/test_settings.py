@@ -52,6 +52,7 @@ def test_as_documented(cluster):
     assert {name for name, (_, star) in documented().items() if star} == HIDDEN
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("who", ["plain", "shopkeeper", "reader"])
 def test_what_only_a_superuser_changes(cluster, roles, who):
     """Not by SET, nor for a role, nor for a database of one's own, nor for all, nor by a function's own settings."""
@@ -69,6 +70,7 @@ def test_what_only_a_superuser_changes(cluster, roles, who):
                 assert refused.value.pgcode in ("42501", "55P02"), f"{statement} of {name} as {who}: {refused.value}"
 
 
+@pytest.mark.long_only
 def test_placed_before_the_library_is_loaded():
     """In a server that does not preload the library a name is anybody's, until the library comes and looks who set it."""
     with Cluster(preload="") as own:

@@ -37,6 +37,7 @@ def check_named_until_revoked(db, name):
     assert verdict(db).startswith("no other role")
 
 
+@pytest.mark.long_only
 def test_a_grant_is_named_until_it_is_revoked(module_db):
     db = module_db
     with role(db, "admin") as name:

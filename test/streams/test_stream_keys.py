@@ -20,6 +20,7 @@ def test_a_message_that_is_published_twice_takes_effect_once(db):
     assert numbers(db) == [0, 1, 2]
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("target, expected", [("first", [0, 1, 2]), ("1", [1, 2]), ("2000-01-01", [0, 1, 2])])
 def test_a_seek_backwards_reads_again(db, target, expected):
     read_with_a_duplicate(db, idempotency_key="id")
@@ -51,6 +52,7 @@ def test_a_stream_that_was_filled_anew_is_not_repeated(db):
     assert numbers(db) == [0, 1, 2, 3]
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("removal", [
     "SELECT acemq.consumer_drop('q')",
     """SELECT acemq.deploy_begin(); SELECT acemq.consumer_define('q', 'q', 'handle_q', '{"stream_offset": "first"}');

@@ -69,6 +69,7 @@ def test_a_failure_stops_the_reader_at_that_message(db):
     await_consumer(db, state="consuming", stream_position=3)
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("on_error, counter", [("skip", "skipped"), ("dead_letter", "dead_lettered")])
 def test_retries_in_place_and_then_goes_on(db, on_error, counter):
     declare(db)
@@ -112,6 +113,7 @@ def test_next_means_the_first_subscription(db):
     assert await_numbers(db, 2) == [2, 3]
 
 
+@pytest.mark.long_only
 def test_a_seek_under_load_rebuilds_a_projection(db):
     declare(db)
     append(db, range(100))
@@ -123,6 +125,7 @@ def test_a_seek_under_load_rebuilds_a_projection(db):
     assert numbers(db) == list(range(100))
 
 
+@pytest.mark.long_only
 def test_two_readers_beside_an_old_snapshot(db):
     """No version of the positions can be pruned, so they move from page to page, and then the table shrinks."""
     declare(db)
@@ -189,6 +192,7 @@ def test_a_start_beyond_the_end_is_waited_for(db):
     assert numbers(db) == [6] or not was_early
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("code", ["", "RAISE 'no';"], ids=["handled", "failed at its first message"])
 def test_a_replaced_stream_with_equal_bodies_is_reported(db, code):
     declare(db)

@@ -8,6 +8,7 @@ from receiving import await_numbers
 from streaming import append, declare, read
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("form", [[], ["--inserts"]], ids=str)
 def test_no_reader_starts_before_its_position_is_restored(db, cluster, relay_settings, form):
     def client(program, database, *arguments):

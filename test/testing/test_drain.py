@@ -32,6 +32,7 @@ def test_a_chain_of_handlers_inherits_and_leaves_what_goes_elsewhere(app):
     assert drain(app) == []
 
 
+@pytest.mark.long_only(except_every=3)
 @pytest.mark.parametrize("key, outcomes", [("id", "acked duplicate acked"), ("none", "acked acked acked"),
                                            ("payload:a.b, routing_key", "acked duplicate rejected")])
 def test_duplicates_are_skipped(app, key, outcomes):
@@ -198,6 +199,7 @@ def test_a_handler_that_forgets_its_tenant_does_not_get_that_of_another(database
             db.sql("ROLLBACK")
 
 
+@pytest.mark.long_only
 def test_the_work_for_a_message_does_not_grow_with_the_drain(app):
     """Tests roll back, so after autovacuum the planner takes every table for empty."""
     app.sql("ROLLBACK"), app.sql("VACUUM ANALYZE"), app.sql("BEGIN")
@@ -314,6 +316,7 @@ def test_a_moving_consumer_gets_both_queues_until_a_reset(app):
     assert app.sql(left_over) == [(None, [])]
 
 
+@pytest.mark.long_only
 def test_a_database_that_sends_is_refused(db):
     db.await_state("idle", timeout=60)
     with role(db, "tester") as tester:

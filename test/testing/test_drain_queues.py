@@ -17,6 +17,7 @@ def reached(db, queue, column="id"):
     return [value for (value,) in db.sql(f"SELECT {column} FROM acemq.test_queue(%s)", (queue,))]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in (1, 2, 3))])
 def test_each_queue_shows_its_messages_once_before_and_after_a_drain(app, seed):
     chance = random.Random(seed)

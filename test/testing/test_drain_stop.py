@@ -26,6 +26,7 @@ def dead(app):
     return [n for (n,) in app.sql("SELECT payload FROM acemq.dead_letters ORDER BY id")]
 
 
+@pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("options", [{}, {"ordered_by": "routing_key"}], ids=str)
 def test_it_stays_stopped_until_a_resume_or_a_skip(app, options):
     start(app, 5, [2, 4], **options)

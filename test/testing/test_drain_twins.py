@@ -110,6 +110,7 @@ def is_idle(db):
 @pytest.mark.long_only
 @pytest.mark.parametrize("seed", range(20))
 @pytest.mark.compares_installs
+@pytest.mark.sampled
 def test_a_drain_has_the_effects_of_a_broker(db, cluster, seed):
     rng = random.Random(seed)
     exchanges = {f"e{n}": kind for n, kind in enumerate(["topic", "topic", "direct", "fanout", "headers", "headers"])}

@@ -49,6 +49,7 @@ def start(site, unroutable="retry"):
     site.sql(WAIT)
 
 
+@pytest.mark.long_only
 def test_a_queue_comes_back_a_while_after_its_consumer_was_cancelled(site):
     start(site)
     site.sql("SELECT acemq.consumer_create('billing', 'billing', %s, run_as => %s)",
@@ -61,6 +62,7 @@ def test_a_queue_comes_back_a_while_after_its_consumer_was_cancelled(site):
     await_effects(site, 1)
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("unroutable", ["retry", "drop"])
 def test_a_queue_comes_back_a_while_after_a_message_has_missed_it(site, unroutable):
     """Its consumers may be those of another service."""

@@ -10,6 +10,7 @@ from managed import Relay
 KEYS = 150
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("lacks", ["bindings", pytest.param("exchange", marks=pytest.mark.long_only)])
 def test_no_retry_is_published_between_the_bindings(site, lacks):
     """The messages are retried without a pause, and other bindings lie between the two."""

@@ -13,6 +13,7 @@ def set_limit(vhost, queues):
                       ' <<"acemq">>)')
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("room", [0, pytest.param(1, marks=pytest.mark.long_only)])
 def test_the_limit_is_the_reason(site, room):
     site.vhost.declare("old.dlq", x_max_length=5)

@@ -94,6 +94,7 @@ def stopped(site):
     site.start()
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("end", ["SELECT acemq.relay_resume()", pytest.param(
     "UPDATE acemq.broker_loss SET held_until = held_until - interval '5 min'", marks=pytest.mark.long_only)],
     ids=["resume", "time"])
@@ -276,7 +277,7 @@ def test_a_relay_that_restarts_reports_it_and_keeps_the_report(site):
     assert findings(site)[CHECK] == detail
 
 
-@pytest.mark.long_only(except_every=3)
+@pytest.mark.long_only
 @pytest.mark.parametrize("left", ["last", "events", "billing"])
 def test_without_a_witness_one_object_that_is_left_is_no_loss(site, left):
     forbid_witness(site.vhost)
@@ -333,6 +334,7 @@ def test_two_relays_report_it_once(bare_cluster, broker):
             await_clean_doctor(db)
 
 
+@pytest.mark.long_only
 def test_a_copy_of_the_database_may_use_an_empty_broker(site):
     start(site)
     with stopped(site):

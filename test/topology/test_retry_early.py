@@ -26,6 +26,7 @@ def await_failures(db, count, error, timeout=30):
                 timeout, lambda: db.sql("SELECT attempts, last_error FROM acemq.outbox"))
 
 
+@pytest.mark.long_only
 def test_each_step_of_a_repair(patient):
     patient.sql("SELECT acemq.outbox_add('e', 'a.b', n::text, ordering_key => mod(n, 3)::text)"
                 " FROM generate_series(1, 9) n")
@@ -83,6 +84,7 @@ def test_many_keys_drain_together_and_by_index(patient):
         assert patient.value("SELECT pg_stat_get_tuples_returned('acemq.outbox_pkey'::regclass)") < 200 * keys
 
 
+@pytest.mark.long_only
 def test_declarations_change_nothing_about_when_a_message_is_retired(patient):
     """None of them helps.  The rest of the lane stays behind its first message."""
     patient.sql(f"SELECT acemq.declare_exchange('e'), {QUEUE}, acemq.bind('q', 'e', 'good')")
@@ -99,6 +101,7 @@ def test_declarations_change_nothing_about_when_a_message_is_retired(patient):
     assert patient.vhost.count("q") == 0
 
 
+@pytest.mark.long_only
 def test_a_message_that_an_early_try_has_sent_keeps_its_attempts(site):
     site.start(retry_delay="1h", retry_delay_max="1h", outbox_retention="1h")
     site.sql("SELECT acemq.outbox_add('', 'q', '1')")

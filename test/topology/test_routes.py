@@ -29,6 +29,7 @@ def matches(pattern, words):
     return re.fullmatch(regex, "".join(word + ";" for word in words)) is not None
 
 
+@pytest.mark.long_only
 def test_patterns_overlap_if_some_key_matches_both(db, long_run):
     """If there is such a key, there is one of at most six words of the two patterns."""
     chosen = random.Random(1)
@@ -101,6 +102,7 @@ def test_a_message_waits_for_no_other_repeated_declaration(site):
     assert site.vhost.get("q1", 60).body == b"1"
 
 
+@pytest.mark.long_only
 def test_a_message_asks_only_for_its_own_route(site):
     """All queues are declared again, and the broker answers only for one."""
     site.sql(MIGRATION % 9)
@@ -150,6 +152,7 @@ def test_repeats_neither_wait_nor_pile_up(db):
     db.sql("BEGIN READ ONLY; SELECT acemq.declare_queue('q1', 'classic', false); COMMIT")
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in range(2, 12))])
 @pytest.mark.sampled
 def test_a_queue_gets_every_message_that_the_broker_would_route_to_it(site, seed):

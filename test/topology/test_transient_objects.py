@@ -27,6 +27,7 @@ def check_advice(db):
         assert [text.count(part) for part in ADVICE] == [1] * len(ADVICE), text
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_the_refusal_says_what_will_happen_and_the_cure_loses_nothing(db):
     start_other_service(db)
@@ -65,6 +66,7 @@ def count_held(db):
     return db.value("SELECT count(*) FROM acemq.outbox_pending WHERE attempts = 0")
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("is_first", [True, pytest.param(False, marks=pytest.mark.long_only)],
                          ids=["the relay is back first", "another service is back first"])

@@ -69,6 +69,7 @@ def test_a_stream_that_is_not_restored_yet_misses_nothing(site):
     await_clean_doctor(site)
 
 
+@pytest.mark.long_only
 def test_what_holds_nothing_and_how_to_let_messages_go(site):
     site.vhost.declare("differs", x_max_length=5)
     start(site)

@@ -55,6 +55,7 @@ def test_without_an_endpoint_there_is_no_process_and_no_change(db):
     assert not db.cluster.backends("acemq exporter") and not doctor(db)
 
 
+@pytest.mark.long_only
 def test_a_collector_that_hangs_delays_nothing(db, collector):
     before = counted(db)
     collector.answering.clear()

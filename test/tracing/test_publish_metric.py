@@ -2,10 +2,13 @@
 
 import time
 
+import pytest
+
 from checks import await_until
 from consuming import WAIT, call
 
 
+@pytest.mark.long_only
 def test_the_outcomes_of_the_libraries(either):
     db = either
     db.vhost.declare("full", x_max_length=0, x_overflow="reject-publish")
@@ -23,6 +26,7 @@ def test_the_outcomes_of_the_libraries(either):
     assert {**totals(), "failed": 1} == {"confirmed": 2, "unroutable": 1, "failed": 1}
 
 
+@pytest.mark.long_only
 def test_the_duration_runs_from_the_publish_to_the_confirm(either, broker):
     def duration(part):
         return either.value("SELECT sum(value) FROM acemq.metrics WHERE name = %s AND labels @> %s",

@@ -31,6 +31,7 @@ def test_requests_and_replies_have_few_names(db, collector):
     assert len({span["attributes"]["messaging.destination.name"] for span in collector.spans(kind=4)}) == 3
 
 
+@pytest.mark.long_only
 def test_a_batch_does_not_multiply_the_sampled_messages(db, collector):
     db.vhost.declare("q")
     db.vhost.declare("out")

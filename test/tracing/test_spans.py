@@ -63,6 +63,7 @@ def test_each_failed_publish_has_a_span(db, collector):
     assert message.headers["traceparent"] == header_of(last) != header_of(failures[0])
 
 
+@pytest.mark.long_only
 def test_request_spans(db, collector):
     db.vhost.declare("silent")
     consume(db, "RETURN '1';", returns="jsonb", mode="serve")
@@ -112,6 +113,7 @@ def test_the_hop_of_a_routing_slip_is_a_child(db, collector):
     assert db.vhost.get("out", WAIT).headers["traceparent"] == header_of(children[step["spanId"]])
 
 
+@pytest.mark.long_only
 def test_retries_and_dead_letters(db, collector):
     consume(db, """CASE m.id WHEN 'cast' THEN PERFORM (m.payload #>> '{}')::int;
                              WHEN 'raise' THEN RAISE 'our words';

@@ -40,6 +40,7 @@ def test_every_function_adds_the_context_of_its_transaction(either):
     assert context_of(db.vhost.get("q", WAIT)) == (None, None)
 
 
+@pytest.mark.long_only
 def test_a_header_in_the_call_wins(either):
     for function in ("outbox_add", "outbox_add_raw"):
         for headers, expected in (({"traceparent": OTHER}, (OTHER, None)), ({"traceparent": None}, (None, None)),
@@ -62,6 +63,7 @@ def expected_context(parent, state):
     return {"traceparent": f"00-{fields[0]}-{fields[1]}-{flags:02x}", **({"tracestate": state} if is_valid else {})}
 
 
+@pytest.mark.long_only
 def test_invalid_values_are_ignored(either):
     chance = random.Random(41)
 
