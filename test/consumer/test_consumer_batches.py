@@ -243,7 +243,7 @@ def test_a_wrong_definition_is_refused(db, function, options, sqlstate):
 
 
 @pytest.mark.long_only
-def test_a_batch_that_ends_the_server_comes_back_one_by_one(broker):
+def test_a_batch_that_ends_the_server_comes_back_one_by_one(install, broker):
     with own_server(broker, fsync="off") as db:
         consume_at_once(db, numbered(range(20)),
                         f"IF {BAD.format(7)} THEN PERFORM"

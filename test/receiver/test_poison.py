@@ -33,7 +33,7 @@ def test_a_message_that_ends_its_process(db):
 
 
 @pytest.mark.long_only
-def test_a_message_that_ends_the_server(broker):
+def test_a_message_that_ends_the_server(install, broker):
     """Its process is killed as by the OOM killer, each time beside the same innocent message."""
     def sleeping(db):
         return dict(db.sql("SELECT application_name, pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'"))
