@@ -26,9 +26,13 @@ from stacks import ENDPOINTS, Project, Route, cases
 SECRET = b"32 bytes that only the tests use"
 DEFINITIONS = (ENDPOINTS / "definitions.sql").read_text(encoding="utf-8")
 
-each_route = pytest.mark.parametrize("route", [
-    pytest.param(route, id=route.name, marks=[] if route.in_gate else pytest.mark.long_only)
-    for route in cases("ROUTES")])
+
+def each_of(routes: list[Route]) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("route", [
+        pytest.param(route, id=route.name, marks=[] if route.in_gate else pytest.mark.long_only) for route in routes])
+
+
+each_route = each_of(cases("ROUTES"))
 
 
 @functools.cache

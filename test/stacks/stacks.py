@@ -113,7 +113,9 @@ class Route:
     folder: str
     build: Callable[[Project], str]  # makes an application of the folder's files, and returns a command to serve $PORT
     swallow: tuple[str, str]  # a text of the handler, and code to put before it, which hides an error for the total -1
-    throws: str  # code for that place: it throws what the correlation id names, as test_endpoint_routes.py says
+    # Code for that place, which throws what the correlation id names, as test_endpoint_routes.py says.  None if the
+    # stack's own file tests that.
+    throws: str | None
     lint: Callable[[Project], None] | None = None  # checks a copy of its folder; not repeated for a second driver
     statuses: tuple[str, str] = "", ""  # a text of the program, and code to put before it, which gives errors statuses
     in_gate: bool = False
