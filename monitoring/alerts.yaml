@@ -101,6 +101,19 @@ groups:
           description: >-
             Its messages wait in queue {{ $labels.queue }}. acemq.doctor() and column problem of acemq.consumers say why.
 
+      # A key that only waits for a retry or a postponement does not count.
+      - alert: AcemqKeysHeld
+        expr: acemq_held_keys > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Dead letters hold {{ $value }} keys of consumer {{ $labels.consumer }} of {{ $labels.datname }}"
+          description: >-
+            The later messages of those keys wait, and all others go on. acemq.doctor() and acemq.dead_letters give the
+            errors. Fix the cause and call acemq.consumer_resume(), or acemq.dead_letter_retry() for one key.
+            acemq.dead_letter_discard() lets a key go on without its message.
+
       - alert: AcemqBacklogNotShrinking
         expr: >-
           acemq_queue_messages{queue!~".+[.](dlq|parked)"} >= acemq_queue_messages offset 5m
@@ -314,7 +327,7 @@ groups:
           acemq_doctor_failing{check=~"launcher|background worker slots|versions|not paused|span export"} == 1
           or acemq_doctor_failing{check=~"configuration file|setting names|privileges|permanent tables|background jobs"} == 1
           or acemq_doctor_failing{check=~"publication|prepared transactions|unfinished deploys|saga functions"} == 1
-          or acemq_doctor_failing{check=~"published views|JSON schemas"} == 1
+          or acemq_doctor_failing{check=~"published views|JSON schemas|stranded messages"} == 1
         for: 1h
         labels:
           severity: warning

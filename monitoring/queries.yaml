@@ -5,7 +5,7 @@
 # Every metric has the label datname: one server may relay from several databases.
 #
 # The setting acemq_scrape.parts makes the view compute only the parts that a query needs:
-# relay, problems, events, consumers, queues, dead_letters or doctor.  Without it, every query would
+# relay, problems, events, consumers, queues, dead_letters, held or doctor.  Without it, every query would
 # count the dead letters and run the doctor.
 
 # ---- by destination, under the names that the AceMQ libraries use ----
@@ -450,6 +450,20 @@ acemq_queue_refused:
     - datname: {usage: LABEL, description: "Database"}
     - queue: {usage: LABEL, description: "Queue"}
     - messages: {usage: GAUGE, description: "Messages in the dead-letter queue of a responder"}
+
+acemq_held:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname, labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    coalesce(sum(value) FILTER (WHERE name = 'acemq.held.keys'), 0) AS keys,
+    coalesce(sum(value) FILTER (WHERE name = 'acemq.held.messages'), 0) AS messages
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'held', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name IN ('acemq.held.keys', 'acemq.held.messages'))
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - keys: {usage: GAUGE, description: "Ordering keys that a dead letter holds"}
+    - messages: {usage: GAUGE, description: "Rows in acemq.held_messages"}
 
 acemq_dead:
   query: >-

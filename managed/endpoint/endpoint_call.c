@@ -376,7 +376,7 @@ take_refusal(EndpointCall *call)
 	{
 		/* The work may be done, so do not repeat it.  But a page is more likely an error's, or another site's. */
 		fail(call, answer->is_page ? VERDICT_RETRY : VERDICT_REJECT, CAUSE_UNUSABLE,
-		     psprintf("only 204 accepts a message, but %s", reason));
+		     psprintf(ERROR_TEXT_NOT_204 ", but %s", reason));
 	}
 }
 

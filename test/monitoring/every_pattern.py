@@ -11,6 +11,7 @@ CREATE FUNCTION work(jsonb) RETURNS void LANGUAGE sql AS '';
 CREATE FUNCTION fail(jsonb) RETURNS void LANGUAGE plpgsql AS $$ BEGIN RAISE 'sold out'; END $$;
 CREATE FUNCTION undo(jsonb) RETURNS void LANGUAGE plpgsql AS $$ BEGIN PERFORM fail($1) FROM broken; END $$;
 SELECT acemq.declare_queue('echo', 'classic'), acemq.consumer_create('echo', 'echo', 'echo', mode => 'serve');
+SELECT acemq.declare_queue('keys', 'classic'), acemq.consumer_define('keys', 'keys', 'work', '{"ordered_by": "id"}');
 SELECT acemq.declare_queue('rows', 'classic'), acemq.outbox_add('', 'rows', '1');
 SELECT acemq.consumer_define('rows', 'rows', 'fail', '{"dead_letters": "table"}');
 """

@@ -25,6 +25,7 @@ OTHER_METRICS = {
     "identity": {'acemq_relay_in_state{state="fenced"}': 1}, "broker": {DISCONNECTED: 1},
     "backlog": {"acemq_outbox_oldest_age": 400}, "held lanes": {"acemq_outbox_held_age": 200},
     "retired messages": {"acemq_outbox_retired": 1}, "dead letters": {"acemq_dead_letters": 1},
+    "held keys": {"acemq_held_keys": 1},
     "topology": {"acemq_topology_refused": 1}, "sagas": {"acemq_saga_unresolved": 1},
     "stalled sagas": {"acemq_saga_stalled": 1}, "failing sagas": {"acemq_saga_failing": 1}}
 

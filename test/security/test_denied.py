@@ -86,8 +86,9 @@ def test_every_function(shop, role):
 def test_every_relation(shop, role):
     """Read, written, emptied, locked, commented, given an index, a trigger, a rule: only what the duty says."""
     readable = {"operator": {"outbox_pending", "outbox_retired", "status", "metrics", "consumers", "topology", "sagas", "former_consumers",
-                             "outbox_sent", "queues", "dead_letters"},
-                "consumer": {"consumers", "sagas", "former_consumers", "dead_letters"}, "topology": {"topology"},
+                             "outbox_sent", "queues", "dead_letters", "held_messages"},
+                "consumer": {"consumers", "sagas", "former_consumers", "dead_letters", "held_messages"},
+                "topology": {"topology"},
                 "producer": {"state_lastval"},
                 "owner_of_the_database": {"outbox_id_seq", "dead_letter_id_seq", "state_lastval", "consumer_flush"},
                 "tables": {"idempotency", "schema_registry", "schema_registry_seq"},

@@ -25,6 +25,7 @@ CREATE OR REPLACE FUNCTION acemq._error_text(name text) RETURNS text LANGUAGE sq
         WHEN 'unusable' THEN 'could not be handled'
         WHEN 'expired' THEN 'it has expired'
         WHEN 'discarded' THEN 'a message with its idempotency key was discarded'
+        WHEN 'not_204' THEN 'only 204 accepts a message'
         WHEN 'unknown_version' THEN 'has no JSON schema of version'
         -- Why a stream reader has lost its position.
         WHEN 'stream_discarded' THEN 'the stream has discarded unread messages'

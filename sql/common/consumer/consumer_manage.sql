@@ -161,8 +161,10 @@ BEGIN
     SELECT string_agg(format('%1$I = ($1).%1$I', key), ', ') INTO assignments FROM jsonb_each(to_jsonb(c) - 'paused');
     EXECUTE format('UPDATE acemq.consumer SET %s WHERE name = ($1).name', assignments) USING c;
     PERFORM acemq._consumer_stored(c, old);
+    -- The limit is the same danger with stop as with hold.
     PERFORM acemq._warn_of_delivery_limit(c.queue)
-    WHERE (c.queue, c.ordered_by, c.on_error) IS DISTINCT FROM (old.queue, old.ordered_by, old.on_error);
+    WHERE (c.queue, c.ordered_by, c.on_error IN ('stop', 'hold'))
+          IS DISTINCT FROM (old.queue, old.ordered_by, old.on_error IN ('stop', 'hold'));
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_update IS 'internal: stores the changed definition of a consumer';
@@ -307,7 +309,7 @@ COMMENT ON FUNCTION acemq._consumer_pause IS 'internal: consumer_pause() on beha
 CREATE OR REPLACE FUNCTION acemq._consumer_resume(caller acemq._caller, name text) RETURNS void
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT acemq._consumer_for_update(caller, name, or_operator => true);
+    SELECT acemq._resume_held_keys(acemq._consumer_for_update(caller, name, or_operator => true));
     UPDATE acemq.consumer SET paused = false, stopped = NULL WHERE name = $2 COLLATE "C";
 $$;
 COMMENT ON FUNCTION acemq._consumer_resume IS 'internal: consumer_resume() on behalf of the caller';

@@ -30,7 +30,8 @@ CREATE OR REPLACE FUNCTION acemq._warn_of_order(message text) RETURNS text
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT acemq._warn(message,
-        'Before this deploy, stop the senders and let the queues drain, the one with the older messages first.  Send again '
+        'Before this deploy, stop the senders and let the queues drain, the one with the older messages first, until no '
+        'key is held either: see acemq.held_messages, and ordering_key in acemq.dead_letters.  Send again '
         'when acemq.topology_wait() has returned.  That is safe, although this warning still appears.')
 $$;
 COMMENT ON FUNCTION acemq._warn_of_order IS 'internal: warns that a deploy can change the order of the messages that wait in queues';

@@ -5,20 +5,22 @@ CREATE OR REPLACE FUNCTION acemq._consumer_stats() RETURNS TABLE (
     id uuid, state text, problem text, last_error text, last_error_at timestamptz, in_flight bigint, acked bigint,
     duplicates bigint, unkeyed bigint, retried bigint, rejected bigint, dead_lettered bigint, parked bigint,
     skipped bigint, answered bigint, unanswerable bigint)
-    LANGUAGE sql PARALLEL RESTRICTED ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+    LANGUAGE sql ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
     SELECT c.id, CASE WHEN has_stopped THEN 'stopped' ELSE s.state END,
            CASE WHEN is_shown THEN p.problem WHEN p.problem IS NOT NULL THEN hidden END,
            CASE WHEN is_shown THEN s.last_error WHEN s.last_error IS NOT NULL THEN hidden END,
            s.last_error_at, s.in_flight, s.acked, s.duplicates, s.unkeyed, s.retried, s.rejected,
            s.dead_lettered, s.parked, s.skipped, s.answered, s.unanswerable
-    FROM acemq.consumer c LEFT JOIN acemq._all_consumer_stats() s ON s.id = c.id,
+    FROM acemq.consumer c LEFT JOIN acemq._all_consumer_stats() s ON s.id = c.id
+         LEFT JOIN acemq._held_keys() held ON held.consumer_id = c.id,
          coalesce(nullif(current_setting('role'), 'none')::name, session_user) caller,
          LATERAL (SELECT c.stopped IS NOT NULL AND NOT c.paused,
                          acemq._is_operator(caller) OR acemq._may_become(caller, c.run_as)
                          OR has_table_privilege(caller, 'acemq.dead_letter', 'SELECT'),
                          'shown only to the consumer''s role and to operators') f (has_stopped, is_shown, hidden),
-         LATERAL (SELECT CASE WHEN has_stopped THEN c.stopped ->> 'problem' ELSE s.problem END) p (problem)
+         LATERAL (SELECT CASE WHEN has_stopped THEN c.stopped ->> 'problem'
+                              ELSE nullif(concat_ws('; ', s.problem, held.problem), '') END) p (problem)
     WHERE s.id IS NOT NULL OR has_stopped
 $$;
 COMMENT ON FUNCTION acemq._consumer_stats IS
@@ -50,7 +52,7 @@ LEFT JOIN acemq.consumer_position p ON p.consumer = c.id;
 
 COMMENT ON VIEW acemq.consumers IS 'the consumers: their options, their state, and counters since the server''s start';
 COMMENT ON COLUMN acemq.consumers.state IS 'consuming, paused, waiting, or stopped by a problem of its own';
-COMMENT ON COLUMN acemq.consumers.problem IS 'why it is waiting or stopped, or cannot acknowledge';
+COMMENT ON COLUMN acemq.consumers.problem IS 'why it is waiting or stopped, or cannot acknowledge, and which dead letters hold a key';
 COMMENT ON COLUMN acemq.consumers.in_flight IS 'messages delivered and not yet acknowledged';
 COMMENT ON COLUMN acemq.consumers.acked IS 'messages that the handler accepted';
 COMMENT ON COLUMN acemq.consumers.duplicates IS 'messages that had taken effect already';

@@ -54,6 +54,9 @@ BEGIN
     IF (acemq._open_deploy()).is_ending THEN
         PERFORM acemq._keep_state(c, has_successor => false);
     ELSE
+        PERFORM acemq._notice(format('consumer "%s" is dropped, and %s', c.name, note),
+                              'See acemq.held_messages, and ordering_key in acemq.dead_letters.')
+        FROM acemq._held_rows_note(c.id) note WHERE note IS NOT NULL;
         -- Only its own positions in other streams.  Another row of its name is not its state, or it would have got it.
         DELETE FROM acemq.former_consumer WHERE name = c.name AND run_as = c.run_as AND has_successor;
         -- A reader's keys go with its position, or a new one of its name would skip the whole stream.

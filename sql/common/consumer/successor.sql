@@ -187,6 +187,8 @@ BEGIN
       AND consumer_id NOT IN (SELECT id FROM acemq.consumer WHERE name <> heir
                               UNION ALL
                               SELECT (k.consumer ->> 'id')::uuid FROM acemq.former_consumer k WHERE k.id <> f.id AND NOT k.has_successor);
+    -- Held messages are among those rows.  The deploy has locked the removed consumer, so none is being added.
+    PERFORM acemq._announce_held_change(c.id) WHERE FOUND;
     -- A position is valid only in its own stream, and stays for a rollback.
     IF has_position OR f.stream_state IS NULL THEN
         DELETE FROM acemq.former_consumer WHERE id = f.id;

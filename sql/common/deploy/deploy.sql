@@ -208,7 +208,9 @@ BEGIN
                        -- A merge, which need not change the definition.
                        WHEN kind = 'consumer' AND successions #> ARRAY[name, 'was', '1'] IS NOT NULL THEN 'changed' END;
         IF kind = 'consumer' THEN
-            detail := nullif(concat_ws('; ', detail, nullif(successions -> name ->> 'note', '')), '');
+            detail := nullif(concat_ws('; ', detail, nullif(successions -> name ->> 'note', ''), (
+                SELECT min(acemq._held_rows_note((f.consumer ->> 'id')::uuid)) FROM acemq.former_consumer f
+                WHERE action = 'removed' AND f.name = item.name AND f.removed_at = now())), '');
             UPDATE acemq.former_queue SET last_consumer = item.before WHERE name = item.before ->> 'queue' AND since = now();
         ELSIF action = 'removed' AND kind NOT IN ('saga', 'state') THEN
             consumed_elsewhere := coalesce(consumed_elsewhere, acemq._queues_consumed_elsewhere(this));

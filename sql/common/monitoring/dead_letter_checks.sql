@@ -28,10 +28,11 @@ AS $$
                           SELECT FROM acemq.dead_letter
                           WHERE CASE WHEN (kind = 'dead_lettered' AND acemq._is_refusal(error_code))
                                           IS NOT TRUE THEN consumer END = name
-                            AND NOT acemq._is_expired_step(error, headers)
+                            AND kind <> 'held' AND NOT acemq._is_expired_step(error, headers)
                           LIMIT 1000) faults)
                 ELSE (SELECT count(*) FROM (
-                          SELECT FROM acemq.dead_letter WHERE consumer = name LIMIT 1000) letters)
+                          SELECT FROM acemq.dead_letter
+                          WHERE consumer = name AND kind IN ('dead_lettered', 'parked') LIMIT 1000) letters)
                 END AS letters
             FROM names LEFT JOIN acemq.consumer USING (name) WHERE name IS NOT NULL) counted
         $q$, VARIADIC ARRAY['dead_letter', 'consumer'])

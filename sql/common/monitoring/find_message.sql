@@ -72,11 +72,27 @@ CREATE OR REPLACE FUNCTION acemq._find_dead_letters(id text)
 RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
     LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
-    SELECT d.message_id, kind, failed_at, 'consumer ' || consumer, format('dead letter %s: %s', d.id, error)
+    SELECT d.message_id, kind, failed_at, 'consumer ' || consumer, CASE
+        WHEN kind = 'held' THEN concat_ws('; ',
+            format('held message %s of the key "%s"', d.id, ordering_key), 'due at ' || due_at, error)
+        WHEN lane IS NOT NULL THEN format('dead letter %s holds the key "%s": %s', d.id, ordering_key, error)
+        ELSE format('dead letter %s: %s', d.id, error) END
     FROM acemq.dead_letter d
     WHERE d.message_id = $1 OR left(correlation_id, 100) = left($1, 100) AND correlation_id = $1
+       OR left(ordering_key, 100) = left($1, 100) AND ordering_key = $1
 $$;
-COMMENT ON FUNCTION acemq._find_dead_letters IS 'internal: the rows of find_message() that come from acemq.dead_letters';
+COMMENT ON FUNCTION acemq._find_dead_letters IS
+    'internal: the rows of find_message() that come from acemq.dead_letters and acemq.held_messages';
+
+-- The message is in its queue, so only the problem names it, as core/verdict/stop.c has written that.
+CREATE OR REPLACE FUNCTION acemq._find_stops(id text)
+RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT $1, 'stopped', NULL::timestamptz, 'consumer ' || name, stopped ->> 'problem'
+    FROM acemq.consumer WHERE starts_with(stopped ->> 'problem', format('failed at message "%s": ', $1))
+$$;
+COMMENT ON FUNCTION acemq._find_stops IS 'internal: the rows of find_message() for the consumers that have stopped at it';
 
 CREATE OR REPLACE FUNCTION acemq.find_message(id text)
 RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
@@ -85,7 +101,7 @@ AS $$
 BEGIN
     IF id IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "id" must not be null',
-            HINT = 'Pass a message id or a correlation id.';
+            HINT = 'Pass a message id, a correlation id or an ordered_by value.';
     END IF;
     RETURN QUERY
     WITH stored AS (SELECT * FROM acemq._find_in_outbox(id)
@@ -96,8 +112,9 @@ BEGIN
     TABLE stored
     UNION ALL SELECT k.* FROM parts, acemq._find_handled(ids) k
     UNION ALL SELECT k.* FROM known, acemq._find_application_keys(all_ids) k
+    UNION ALL SELECT * FROM acemq._find_stops(id COLLATE "default")
     UNION ALL SELECT * FROM acemq._find_runs(id COLLATE "default")
     ORDER BY 3, 1;
 END $$;
 COMMENT ON FUNCTION acemq.find_message IS
-    'looks for a message id or correlation id in the outbox, the dead letters and the idempotency keys that consumers have recorded';
+    'looks for a message id or correlation id in the outbox, the dead letters, the held messages and the idempotency keys that consumers have recorded';

@@ -16,12 +16,32 @@ AS $$
                                 THEN (SELECT count(*) FROM acemq.dead_letter d
                                       WHERE (acemq._is_refusal(error_code) OR acemq._is_expired_step(error, headers))
                                       AND (d.consumer, d.queue, d.kind) = (g.consumer, g.queue, g.kind)) END AS refused
-                 FROM (SELECT consumer, queue, kind, count(*) FROM acemq.dead_letter GROUP BY 1, 2, 3) g) c
+                 FROM (SELECT consumer, queue, kind, count(*) FROM acemq.dead_letter
+                       WHERE kind IN ('dead_lettered', 'parked') GROUP BY 1, 2, 3) g) c
              $q$, VARIADIC ARRAY['dead_letter', 'consumer']) AS f (found, counts),
          jsonb_to_recordset(counts::jsonb) AS c (consumer text, queue text, kind text, count float8, refused float8),
          LATERAL (VALUES ('acemq.dead.letters', c.count), ('acemq.dead.letters.refused', coalesce(refused, 0))) AS m (name, value)
 $$;
 COMMENT ON FUNCTION acemq._dead_letter_metrics IS 'internal: the number of rows in acemq.dead_letters, as metrics';
+
+-- Each ordered consumer has both metrics, so that a graph shows the zeros.
+CREATE OR REPLACE FUNCTION acemq._held_metrics() RETURNS TABLE (name text, labels jsonb, value double precision)
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    SELECT m.name, jsonb_build_object('consumer', c.name, 'queue', c.queue), m.value
+    FROM acemq._find($q$
+             SELECT jsonb_agg(counted)::text FROM (
+                 SELECT id, name, queue, ordered_by, (
+                     SELECT count(*) FROM acemq.dead_letter WHERE consumer_id = c.id AND lane IS NOT NULL) AS with_lane
+                 FROM acemq.consumer c) counted
+             $q$, VARIADIC ARRAY['dead_letter', 'consumer']) AS f (found, counts)
+         CROSS JOIN jsonb_to_recordset(counts::jsonb) AS c (id uuid, name text, queue text, ordered_by text, with_lane bigint)
+         LEFT JOIN acemq._held_keys() h ON h.consumer_id = c.id,
+         LATERAL (VALUES ('acemq.held.keys', coalesce(h.keys, 0)),
+                         ('acemq.held.messages', greatest(with_lane - coalesce(h.keys, 0), 0))) AS m (name, value)
+    WHERE ordered_by IS NOT NULL OR with_lane > 0
+$$;
+COMMENT ON FUNCTION acemq._held_metrics IS 'internal: the number of held keys and held messages, as metrics';
 
 -- postgres_exporter needs a query for each set of labels, and a condition on the view cannot reach into _metrics().  So
 -- each query of monitoring/queries.yaml names the parts that it needs in a setting.  An argument would take a new

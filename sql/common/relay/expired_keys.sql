@@ -1,6 +1,9 @@
 -- A duplicate may wait in a queue for longer than the retention of its key, during a pause or while
 -- the server is off.  So a consumer takes a stored key for a duplicate even if it has expired, and
 -- each purge first gives more time to the keys of the consumers that are behind.
+--
+-- It does the same for the key of each row of acemq.dead_letter that has a lane.  A route may commit
+-- after its timeout, and must not work again when that dead letter is retried days later.
 
 -- A broker keeps the prefetch full while it has a backlog.  That also tells for a stream, which has
 -- no count.  A busy consumer is never idle, so after an hour it has what it began with behind it.
@@ -33,31 +36,47 @@ CREATE OR REPLACE FUNCTION acemq._spare_keys(start timestamptz, cutoff timestamp
 AS $$
 DECLARE
     prefixes constant text[] := acemq._lagging_scopes();
+    -- The order makes the planner use the index of those rows.
+    has_held_rows constant boolean := (SELECT true FROM acemq.dead_letter WHERE lane IS NOT NULL
+                                       ORDER BY consumer_id LIMIT 1) IS TRUE;
+    held_keys text[] := '{}';
 BEGIN
-    IF prefixes <> '{}' THEN
-        SELECT upto INTO cutoff FROM acemq._on_outbox($q$
-            WITH bound AS (
-                SELECT coalesce((SELECT expires_at FROM acemq.idempotency
-                                 WHERE expires_at BETWEEN ($1 ->> 0)::timestamptz
-                                                      AND ($1 ->> 1)::timestamptz
-                                 ORDER BY expires_at OFFSET ($1 ->> 2)::bigint LIMIT 1),
-                                ($1 ->> 1)::timestamptz) AS upto),
-            spared AS (
-                UPDATE acemq.idempotency
-                SET expires_at = greatest(expires_at, clock_timestamp())
-                                 + greatest((now() - greatest(recorded_at, 'epoch')) / 4, '10 s')
-                WHERE ctid = ANY (ARRAY(
-                    SELECT ctid FROM acemq.idempotency
-                    WHERE expires_at BETWEEN ($1 ->> 0)::timestamptz AND (TABLE bound)
-                      AND (state = 'CONFIRMED' AND message_id ^@ ANY (($1 ->> 3)::text[])) IS TRUE
-                    FOR UPDATE SKIP LOCKED)))
-            SELECT upto::timestamptz FROM bound
-            $q$, jsonb_build_array(start, cutoff, batch, prefixes::text)) AS r (upto timestamptz);
+    IF prefixes = '{}' AND NOT has_held_rows THEN
+        RETURN cutoff;
     END IF;
+    SELECT coalesce(min(upto), cutoff) INTO cutoff FROM acemq._on_outbox($q$
+        SELECT expires_at::timestamptz FROM acemq.idempotency
+        WHERE expires_at BETWEEN ($1 ->> 0)::timestamptz AND ($1 ->> 1)::timestamptz
+        ORDER BY expires_at OFFSET ($1 ->> 2)::bigint LIMIT 1
+        $q$, jsonb_build_array(start, cutoff, batch)) AS r (upto timestamptz);
+
+    -- The owner of the keys may have no access to acemq.dead_letter.
+    IF has_held_rows THEN
+        held_keys := ARRAY(
+            SELECT expiring.key FROM acemq._on_outbox($q$
+                SELECT message_id::text FROM acemq.idempotency
+                WHERE expires_at BETWEEN ($1 ->> 0)::timestamptz AND ($1 ->> 1)::timestamptz
+                $q$, jsonb_build_array(start, cutoff)) AS expiring (key text)
+            WHERE (SELECT bool_or(d.lane IS NOT NULL) FROM acemq.dead_letter d WHERE d.key = expiring.key));
+    END IF;
+
+    PERFORM FROM acemq._on_outbox($q$
+        UPDATE acemq.idempotency
+        SET expires_at = greatest(expires_at, clock_timestamp())
+                         + greatest((now() - greatest(recorded_at, 'epoch')) / 4, '10 s')
+        WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM acemq.idempotency
+            WHERE expires_at BETWEEN ($1 ->> 0)::timestamptz AND ($1 ->> 1)::timestamptz
+              AND (state = 'CONFIRMED'
+                   AND (message_id ^@ ANY (($1 ->> 2)::text[])
+                        OR message_id IN (SELECT unnest(($1 ->> 3)::text[])))) IS TRUE
+            FOR UPDATE SKIP LOCKED))
+        RETURNING true
+        $q$, jsonb_build_array(start, cutoff, prefixes::text, held_keys::text)) AS r (is_spared boolean);
     RETURN cutoff;
 END $$;
 COMMENT ON FUNCTION acemq._spare_keys IS
-    'internal: postpones the expiry of the keys that a consumer with a backlog may still need';
+    'internal: postpones the expiry of the keys that a backlog or a held message may still need';
 
 -- The minute covers the keys that expire between the two steps.
 CREATE OR REPLACE FUNCTION acemq.idempotency_purge() RETURNS bigint

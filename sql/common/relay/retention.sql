@@ -101,6 +101,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._purge_runs IS 'internal: deletes a batch of finished saga runs';
 
+-- Without a row that has a lane, the later messages of its key would take effect out of order.
 CREATE OR REPLACE FUNCTION acemq._purge_dead_letters(retention interval, place jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
     most_rows constant integer := 500;
@@ -112,7 +113,7 @@ BEGIN
     SELECT array_agg(id), max(failed_at) INTO ids, last
     FROM (SELECT *, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS bytes_before
           FROM (SELECT id, failed_at, pg_column_size(body) + coalesce(pg_column_size(claimed_body), 0) AS size FROM acemq.dead_letter
-                WHERE failed_at BETWEEN start AND now() - retention
+                WHERE failed_at BETWEEN start AND now() - retention AND lane IS NULL
                 ORDER BY failed_at LIMIT most_rows FOR UPDATE SKIP LOCKED) expired) batch
     WHERE bytes_before < most_bytes;
     IF ids IS NOT NULL THEN

@@ -118,4 +118,4 @@ CREATE OR REPLACE FUNCTION acemq.claim_check_purge(older_than interval) RETURNS 
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'acemq_claim_check_purge';
 COMMENT ON FUNCTION acemq.claim_check_purge(interval) IS
-    'deletes payloads older than older_than, except those that an unsent message in the outbox or a row of acemq.dead_letters refers to, and returns how many';
+    'deletes payloads older than older_than, except those that an unsent message in the outbox, a dead letter in the table or a held message refers to, and returns how many';

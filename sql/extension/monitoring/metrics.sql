@@ -15,6 +15,7 @@ BEGIN
                  WHERE acemq._is_scraped('consumers');
     RETURN QUERY SELECT * FROM acemq._queue_metrics() WHERE acemq._is_scraped('queues');
     RETURN QUERY SELECT * FROM acemq._dead_letter_metrics() WHERE acemq._is_scraped('dead_letters');
+    RETURN QUERY SELECT * FROM acemq._held_metrics() WHERE acemq._is_scraped('held');
     IF relay ? 'pending' AND acemq._is_scraped('problems') THEN
         RETURN QUERY SELECT 'acemq.topology.refused', '{}'::jsonb, count::float8 FROM acemq._refused_declarations();
         RETURN QUERY SELECT 'acemq.saga.unresolved', '{}'::jsonb, count::float8 FROM acemq._unresolved_sagas();

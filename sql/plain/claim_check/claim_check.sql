@@ -125,4 +125,4 @@ BEGIN
     RETURN purged;
 END $$;
 COMMENT ON FUNCTION acemq.claim_check_purge(interval) IS
-    'deletes payloads older than older_than, except those that an unsent message in the outbox or a row of acemq.dead_letters refers to, and returns how many';
+    'deletes payloads older than older_than, except those that an unsent message in the outbox, a dead letter in the table or a held message refers to, and returns how many';

@@ -115,7 +115,7 @@ AS $$
     SELECT acemq._consumer_manage(current_user::acemq._caller, 'resume', name)
 $$;
 COMMENT ON FUNCTION acemq.consumer_resume IS
-    'resumes a paused consumer. One that has stopped at a message tries that message again';
+    'resumes a paused consumer. It tries again the message at which it has stopped, and the dead letters that hold a key';
 
 CREATE OR REPLACE FUNCTION acemq.consumer_skip(name text) RETURNS void
     LANGUAGE sql SET search_path = pg_catalog, pg_temp

@@ -1,0 +1,176 @@
+-- dead_letter_retry() and dead_letter_discard().
+--
+-- A row with a lane keeps its place among the messages of its key: see held.sql.  Its retry changes
+-- the row, and the consumer reads it from there.  Any other row is sent through the outbox.
+
+CREATE OR REPLACE FUNCTION acemq._dead_letter_check_role(caller name, run_as name, id bigint) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF acemq._may_become(caller, run_as) IS NOT TRUE THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for dead letter %s', id),
+            HINT = 'You need the privilege set operator, or must be able to SET ROLE to the role of its consumer.';
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._dead_letter_check_role IS 'internal: raises an error unless the caller may act for a consumer''s role';
+
+-- Of two sessions that take the same row, the second waits for the first, and then finds none, or a
+-- message that is no dead letter any more.
+CREATE OR REPLACE FUNCTION acemq._dead_letter_take(caller name, id bigint) RETURNS acemq.dead_letter LANGUAGE plpgsql AS $$
+#variable_conflict use_variable
+DECLARE
+    taken acemq.dead_letter;
+BEGIN
+    IF id IS NULL THEN
+        PERFORM acemq._refuse('22004', 'id', 'must not be null',
+                              'Pass an id from the view acemq.dead_letters or acemq.held_messages.');
+    END IF;
+    -- The consumer is locked before its row, as a deploy does it.
+    PERFORM acemq._announce_held_change(d.consumer_id) FROM acemq.dead_letter d
+    WHERE d.id = id AND num_nonnulls(d.lane) = 1;
+    SELECT d.* INTO taken FROM acemq.dead_letter d WHERE d.id = id FOR UPDATE;
+    IF FOUND AND NOT acemq._is_operator(caller) THEN
+        PERFORM acemq._dead_letter_check_role(
+            caller, coalesce((SELECT c.run_as FROM acemq.consumer c WHERE c.id = taken.consumer_id), taken.run_as), id);
+    END IF;
+    -- A deploy may have given the row to a successor meanwhile.
+    IF taken.lane IS NOT NULL THEN
+        PERFORM acemq._announce_held_change(taken.consumer_id);
+    END IF;
+    RETURN taken;
+END $$;
+COMMENT ON FUNCTION acemq._dead_letter_take IS 'internal: locks and returns a row that the caller may handle';
+
+-- A consumer that was renamed has a successor on the same queue.  One whose state is still kept may have lost its name to another.
+CREATE OR REPLACE FUNCTION acemq._dead_letter_destination(caller name, d acemq.dead_letter) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    c record;
+BEGIN
+    SELECT name, queue, run_as, stream_offset INTO c FROM acemq.consumer
+    WHERE name = d.consumer
+      AND NOT EXISTS (SELECT FROM acemq.former_consumer f WHERE f.consumer ->> 'id' = d.consumer_id::text AND NOT f.has_successor);
+    IF NOT FOUND THEN
+        SELECT name, queue, run_as, stream_offset INTO c FROM acemq.consumer WHERE queue = d.queue ORDER BY name LIMIT 1;
+    END IF;
+    IF NOT FOUND THEN
+        RAISE undefined_object USING MESSAGE = format('consumer "%s" of dead letter %s does not exist', d.consumer, d.id),
+            HINT = format('Define it again, or another consumer of queue "%s", or call acemq.dead_letter_discard().', d.queue);
+    ELSIF NOT acemq._is_operator(caller) THEN
+        PERFORM acemq._dead_letter_check_role(caller, c.run_as, d.id);
+    END IF;
+    IF c.stream_offset IS NOT NULL THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('a retry of dead letter %s would append to stream "%s"', d.id, c.queue),
+            DETAIL = 'All its readers would handle the message again.',
+            HINT = 'Call the handler with the row''s payload, and acemq.dead_letter_discard() in the same transaction.';
+    END IF;
+    RETURN c.queue;
+END $$;
+COMMENT ON FUNCTION acemq._dead_letter_destination IS 'internal: the queue to which the caller may retry a dead letter';
+
+-- The new body goes on the wire as it is, never into the claim-check store.
+CREATE OR REPLACE FUNCTION acemq._dead_letter_corrected(caller name, d acemq.dead_letter, payload jsonb) RETURNS acemq.dead_letter
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    d.body := convert_to(payload::text, 'UTF8');
+    d.payload := payload;
+    d.claim := NULL;
+    d.claimed_body := NULL;
+    d.properties := acemq._amqp_describe_json(d.properties);
+    IF octet_length(d.body) > acemq._max_body_size() THEN
+        PERFORM acemq._refuse('54000', 'payload', 'is too large', 'Pass a smaller payload, or raise acemq.max_body_size.');
+    ELSIF d.properties IS NULL THEN
+        RAISE program_limit_exceeded USING MESSAGE = 'the headers of the message leave no room to describe a new payload',
+            HINT = 'Send a new message, and remove this one with acemq.dead_letter_discard().';
+    END IF;
+    -- Nothing in the message shows that its payload is not the publisher's, so the log does.
+    RAISE LOG 'acemq: role "%" (session user "%") retries message % of consumer "%" with a new payload',
+        caller, session_user, coalesce(to_json(left(d.message_id, 255)), 'null'), d.consumer;
+    RETURN d;
+END $$;
+COMMENT ON FUNCTION acemq._dead_letter_corrected IS 'internal: a dead letter with another payload';
+
+CREATE OR REPLACE FUNCTION acemq._retry_properties(d acemq.dead_letter) RETURNS bytea LANGUAGE plpgsql AS $$
+DECLARE
+    stamp constant bytea := convert_to(to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24":"MI":"SS.MS"Z"'), 'UTF8');
+BEGIN
+    -- As remove_deaths() in src/queue/replay.c.  A row of 0.8.0 may have its first route only there.
+    IF jsonb_exists(d.headers, 'x-death')
+       AND position(acemq._amqp_header('x-acemq-original-exchange', 'S', 'acemq.dlx') IN d.properties) = 0 THEN
+        d.properties := coalesce(acemq._amqp_edit_headers(d.properties, '{x-death}', ''), d.properties);
+    END IF;
+    RETURN coalesce(
+        acemq._amqp_edit_headers(d.properties, '{}', acemq._amqp_header('acemq-replayed-at', 'S', stamp)), d.properties);
+END $$;
+COMMENT ON FUNCTION acemq._retry_properties IS 'internal: the encoded properties with which a dead letter is retried now';
+
+-- One statement may call this for every row of the table.  So nothing here starts a subtransaction or queues a trigger,
+-- and the plans must not depend on how many rows the table had when the session first used it.
+CREATE OR REPLACE FUNCTION acemq._dead_letter_retry(caller acemq._caller, id bigint, payload jsonb) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    d acemq.dead_letter;
+    queue text;
+BEGIN
+    -- Only a warning, so that a statement can retry all other rows.
+    IF EXISTS (SELECT FROM acemq.dead_letter r WHERE r.id = $2 AND starts_with(r.headers ->> 'acemq-reply-to', 'acemq.saga.')) THEN
+        PERFORM acemq._warn(format('dead letter %s is the request of a saga, and was not sent again', id),
+            detail => 'Its run has already repeated or compensated the step.',
+            hint => 'Remove it with acemq.dead_letter_discard().  acemq.saga_retry() repeats a failed compensation.');
+        RETURN false;
+    END IF;
+    d := acemq._dead_letter_take(caller, id);
+    IF d.id IS NULL THEN
+        RETURN false;
+    END IF;
+    -- A row that holds a key stays with its consumer, and needs another only if that one is gone.
+    IF d.lane IS NULL OR NOT EXISTS (SELECT FROM acemq.consumer c WHERE c.id = d.consumer_id) THEN
+        queue := acemq._dead_letter_destination(caller, d);
+    END IF;
+    IF payload IS NOT NULL THEN
+        IF d.kind = 'held' AND acemq._has_had_its_turn(d) THEN
+            RETURN false;
+        END IF;
+        d := acemq._dead_letter_corrected(caller, d, payload);
+    END IF;
+
+    IF d.lane IS NOT NULL THEN
+        PERFORM acemq._retry_in_place(d);
+        RETURN true;
+    ELSIF strpos(d.error, acemq._error_text('discarded')) > 0 THEN
+        PERFORM acemq._unmark_discarded(d.key);
+    END IF;
+    DELETE FROM acemq.dead_letter r WHERE r.id = d.id;
+    PERFORM acemq._outbox_add_copy(queue, d.message_id, acemq._retry_properties(d), d.body);
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION acemq._dead_letter_retry IS 'internal: dead_letter_retry() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq.dead_letter_retry(id bigint, payload jsonb = NULL) RETURNS boolean
+    LANGUAGE sql RETURN acemq._dead_letter_retry(current_user::acemq._caller, id, payload);
+COMMENT ON FUNCTION acemq.dead_letter_retry IS
+    'tries a row of acemq.dead_letters again, with a corrected payload if one is given, or ends the delay of a row of acemq.held_messages. Returns false if there is no such row';
+
+CREATE OR REPLACE FUNCTION acemq._dead_letter_discard(caller acemq._caller, id bigint) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    d constant acemq.dead_letter := acemq._dead_letter_take(caller, id);
+BEGIN
+    IF d.id IS NULL THEN
+        RETURN false;
+    END IF;
+    DELETE FROM acemq.dead_letter r WHERE r.id = d.id;
+    IF d.lane IS NOT NULL THEN
+        IF d.kind = 'held' AND acemq._has_had_its_turn(d) THEN
+            RETURN false;
+        END IF;
+        PERFORM acemq._mark_discarded(d.key, d.body);
+    END IF;
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION acemq._dead_letter_discard IS 'internal: dead_letter_discard() on behalf of the caller';
+
+CREATE OR REPLACE FUNCTION acemq.dead_letter_discard(id bigint) RETURNS boolean
+    LANGUAGE sql RETURN acemq._dead_letter_discard(current_user::acemq._caller, id);
+COMMENT ON FUNCTION acemq.dead_letter_discard IS
+    'deletes a row of acemq.dead_letters or acemq.held_messages, and lets its key go on. Returns false if there is no such row';

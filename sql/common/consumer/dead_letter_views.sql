@@ -1,0 +1,78 @@
+-- The two views of acemq.dead_letter.  The messages that only wait have a view of their own, so that a
+-- statement which discards all dead letters cannot delete a message that has never failed.
+
+-- A view calls functions with the reader's privileges, so it repeats the rule of _may_become().
+CREATE OR REPLACE VIEW acemq._own_dead_letter AS
+WITH own_roles AS (
+    SELECT rolname FROM pg_catalog.pg_roles
+    WHERE pg_catalog.pg_has_role(oid, CASE WHEN pg_catalog.current_setting('server_version_num')::integer >= 160000
+                                           THEN 'SET' ELSE 'MEMBER' END))
+SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload,
+       CASE WHEN d.claim IS NOT NULL THEN coalesce(d.claimed_body, d.body)
+            WHEN pg_catalog.substr(d.body, 1, 3) = pg_catalog.decode('ac0100', 'hex') THEN pg_catalog.substr(d.body, 4)
+            ELSE d.body END AS body,
+       d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at,
+       d.consumer_id, d.lane, d.ordering_key, d.received_at, d.due_at
+FROM acemq.dead_letter d
+WHERE (SELECT pg_catalog.has_function_privilege('acemq.relay_pause()'::regprocedure, 'EXECUTE')
+              OR pg_catalog.has_table_privilege('acemq.dead_letter'::regclass, 'SELECT'))
+   OR d.consumer_id IN (SELECT c.id FROM acemq.consumer c WHERE c.run_as IN (TABLE own_roles))
+   OR d.consumer_id NOT IN (SELECT c.id FROM acemq.consumer c) AND d.run_as IN (SELECT rolname::text FROM own_roles);
+COMMENT ON VIEW acemq._own_dead_letter IS
+    'internal: the rows of acemq.dead_letter that the current role may see';
+
+CREATE OR REPLACE VIEW acemq.dead_letters WITH (security_barrier) AS
+SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
+       d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at,
+       CASE WHEN d.lane IS NOT NULL THEN d.ordering_key END AS ordering_key,
+       CASE WHEN d.lane IS NOT NULL THEN (
+           SELECT pg_catalog.count(*) FROM acemq.dead_letter behind
+           WHERE behind.consumer_id = d.consumer_id AND behind.lane = d.lane AND behind.id > d.id)
+       END AS held
+FROM acemq._own_dead_letter d
+WHERE d.kind <> 'held';
+
+COMMENT ON VIEW acemq.dead_letters IS
+    'the dead-lettered and parked messages of consumers with "dead_letters": "table". An operator sees all, another role those of its consumers';
+COMMENT ON COLUMN acemq.dead_letters.id IS 'the argument of dead_letter_retry() and dead_letter_discard()';
+COMMENT ON COLUMN acemq.dead_letters.consumer IS 'the consumer that gave up on the message, which may have been dropped since';
+COMMENT ON COLUMN acemq.dead_letters.queue IS 'the queue or stream that the message was read from';
+COMMENT ON COLUMN acemq.dead_letters.kind IS 'dead_lettered or parked';
+COMMENT ON COLUMN acemq.dead_letters.message_id IS 'the id of acemq.message';
+COMMENT ON COLUMN acemq.dead_letters.correlation_id IS 'as in acemq.message';
+COMMENT ON COLUMN acemq.dead_letters.type IS 'as in acemq.message';
+COMMENT ON COLUMN acemq.dead_letters.payload IS 'the body as JSON; null if it could not be read as JSON when it failed';
+COMMENT ON COLUMN acemq.dead_letters.body IS 'the bytes of the message, after redeeming a claim check from the table if that is within max_body_size';
+COMMENT ON COLUMN acemq.dead_letters.headers IS 'the application''s headers, as in acemq.message';
+COMMENT ON COLUMN acemq.dead_letters.attempts IS 'the number of the last attempt';
+COMMENT ON COLUMN acemq.dead_letters.error IS 'why the consumer gave up';
+COMMENT ON COLUMN acemq.dead_letters.error_code IS 'the SQLSTATE, if the last attempt raised an error';
+COMMENT ON COLUMN acemq.dead_letters.error_context IS 'the functions in which that error was raised, innermost first';
+COMMENT ON COLUMN acemq.dead_letters.failed_at IS 'when the consumer gave up';
+COMMENT ON COLUMN acemq.dead_letters.ordering_key IS 'the ordered_by value that it holds; null if it holds no key';
+COMMENT ON COLUMN acemq.dead_letters.held IS 'how many messages wait behind it; null if it holds no key';
+
+CREATE OR REPLACE VIEW acemq.held_messages WITH (security_barrier) AS
+SELECT d.id, d.consumer, d.queue, d.ordering_key, d.message_id, d.correlation_id, d.type, d.payload,
+       d.body, d.headers, d.attempts, d.error, d.error_code, d.received_at, d.due_at
+FROM acemq._own_dead_letter d
+WHERE d.kind = 'held';
+
+COMMENT ON VIEW acemq.held_messages IS
+    'the messages of ordered consumers that wait for a retry, a postponement or an earlier message of their key. An operator sees all, another role those of its consumers';
+COMMENT ON COLUMN acemq.held_messages.id IS
+    'its place among the messages of its key, and the argument of dead_letter_retry() and dead_letter_discard()';
+COMMENT ON COLUMN acemq.held_messages.consumer IS 'the consumer that will handle the message';
+COMMENT ON COLUMN acemq.held_messages.queue IS 'the queue that the message was read from';
+COMMENT ON COLUMN acemq.held_messages.ordering_key IS 'its ordered_by value';
+COMMENT ON COLUMN acemq.held_messages.message_id IS 'the id of acemq.message';
+COMMENT ON COLUMN acemq.held_messages.correlation_id IS 'as in acemq.message';
+COMMENT ON COLUMN acemq.held_messages.type IS 'as in acemq.message';
+COMMENT ON COLUMN acemq.held_messages.payload IS 'as in acemq.dead_letters';
+COMMENT ON COLUMN acemq.held_messages.body IS 'as in acemq.dead_letters';
+COMMENT ON COLUMN acemq.held_messages.headers IS 'the application''s headers, as in acemq.message';
+COMMENT ON COLUMN acemq.held_messages.attempts IS 'how many of its attempts have failed';
+COMMENT ON COLUMN acemq.held_messages.error IS 'why it has last failed or was postponed';
+COMMENT ON COLUMN acemq.held_messages.error_code IS 'the SQLSTATE, if its last attempt raised an error';
+COMMENT ON COLUMN acemq.held_messages.received_at IS 'when the broker delivered it';
+COMMENT ON COLUMN acemq.held_messages.due_at IS 'when its retry or postponement is due; null if it waits only for its turn';
