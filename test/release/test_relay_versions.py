@@ -10,6 +10,7 @@ import threading
 import psycopg2
 import pytest
 
+import held_orders
 from checks import await_empty_outbox, await_until
 from cluster import bin_dir, fetch
 from consuming import await_consumer, handler, publish_numbers
@@ -218,6 +219,29 @@ def test_a_relay_that_is_too_old_leaves_its_consumers_to_a_new_one(db, old_progr
         await_until(lambda: db.vhost.count("q") == 3, 60)
         with Relay(db, db.vhost):
             await_consumer(db, acked=6, dead_lettered=0)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.long_only
+@pytest.mark.plain_only("only the plain install's consumers are served by acemq-relay")
+@pytest.mark.parametrize("release", ["2.1.0"])
+@pytest.mark.parametrize("cure, handled", [("consumer_resume", "1a 1b 1c"), ("consumer_skip", "1b 1c")])
+def test_a_stop_from_before_held_keys_keeps_its_order(db, old_program, cure, handled):
+    define = f"""SELECT acemq.consumer_define('q', 'q', 'handle',
+                                              '{{"ordered_by": "payload:order", "run_as": "{OPERATOR}"}}')"""
+    held_orders.create_handler(db, "1a")
+    db.sql(f"SELECT acemq.grant_access('{OPERATOR}', 'consumer'); {define}")
+    with Relay(db, db.vhost, "--lease=2s", executable=old_program, command="consume"):
+        held_orders.send(db, "1a 1b 1c")
+        await_consumer(db, state="stopped", in_flight=0)
+    db.upgrade()
+    db.sql(define)
+    assert db.sql("SELECT state FROM acemq.find_message('1a')") == [("stopped",)]
+    held_orders.fix(db)
+    with Relay(db, db.vhost):
+        await_consumer(db, state="stopped", on_error="hold")
+        db.sql(f"SELECT acemq.{cure}('q')")
+        held_orders.await_handled(db, handled)
 
 
 @pytest.mark.long_only
