@@ -14,6 +14,9 @@ SELECT :add; UPDATE acemq.outbox SET retired_at = now(), attempts = 1 WHERE id =
 -- == :dead_letter
 INSERT INTO acemq.dead_letter (id, failed_at, attempts, consumer_id, consumer, run_as, queue, kind, headers, properties, body)
 VALUES (0, '2000-01-01', 1, gen_random_uuid(), 'rows', 'postgres', 'rows', 'parked', '{}', '\x0000', '1')
+-- == :holder
+:dead_letter;
+UPDATE acemq.dead_letter SET lane = 1, key = 'rows:0', consumer_id = (SELECT id FROM acemq.consumer WHERE name = 'rows') WHERE id = 0
 -- == :run
 acemq.saga_start('trip', '{}', 'k')
 -- == :keep_for_a_day extension
@@ -176,6 +179,10 @@ SELECT acemq.avro_decode(acemq.avro_encode('s', '1'), 's', 1), acemq.avro_bundle
 :dead_letter; SELECT acemq.dead_letter_retry(0);
 -- == dead_letter_discard
 :dead_letter; SELECT acemq.dead_letter_discard(0);
+-- == held_key
+:holder; UPDATE acemq.consumer SET stopped = '{}' WHERE name = 'rows';
+SELECT problem FROM acemq.consumers;
+SELECT acemq.consumer_resume('rows'), acemq.dead_letter_retry(0, '2'), acemq.idempotency_purge(), acemq.dead_letter_discard(0);
 -- == retention
 :keep_for_a_day; :dead_letter;
 INSERT INTO acemq.claim_check VALUES ('old', '1', '2000-01-01');

@@ -22,11 +22,13 @@ RELEASED = {
     "holds_messages": "messages are held until the queue is available",
     "unusable": "could not be handled",
     "expired": "it has expired",
+    "not_204": "only 204 accepts a message",
+    "discarded": "a message with its idempotency key was discarded",
     "unknown_version": "has no JSON schema of version",
     "stream_discarded": "the stream has discarded unread messages",
     "stream_replaced": "the stream does not have the message",
 }
-ONLY_IN_SQL = {"awaits_unbind", "silent_relay", "unbind_held", "holds_messages", "unknown_version"}
+ONLY_IN_SQL = {"awaits_unbind", "silent_relay", "unbind_held", "holds_messages"}
 
 
 def sources(pattern, *folders):
