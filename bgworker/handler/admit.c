@@ -82,7 +82,8 @@ id_conflict(const text *stored_mark, const text *mark)
 
 	if (strncmp(stored, DISCARD_PREFIX, strlen(DISCARD_PREFIX)) == 0)
 		return ERROR_TEXT_DISCARDED;
-	if (mark == NULL || strncmp(stored, MARK_PREFIX, strlen(MARK_PREFIX)) != 0 || strcmp(stored, text_to_cstring(mark)) == 0)
+	if (mark == NULL || strncmp(stored, MARK_PREFIX, strlen(MARK_PREFIX)) != 0 ||
+	    strcmp(stored, text_to_cstring(mark)) == 0)
 		return NULL;
 	return psprintf("its id is already used by a message of the type \"%s\", so give each event an id of its own",
 	                stored + strlen(MARK_PREFIX));

@@ -95,7 +95,8 @@ typedef enum JobStatus
 typedef struct JobResult
 {
 	JobStatus status;
-	ConsumeOutcome outcome; /* of JOB_DONE and JOB_HELD; of JOB_RETRY, CONSUME_RETRIED or CONSUME_IN_PROGRESS (no attempt spent) */
+	ConsumeOutcome
+	    outcome; /* of JOB_DONE and JOB_HELD; of JOB_RETRY, CONSUME_RETRIED or CONSUME_IN_PROGRESS (no attempt spent) */
 	int32 attempt;
 	int32 batch_limit;  /* the job's new limit, or 0.  With JOB_CRASHED: it was not alone, so it is not to blame */
 	int32 batch_passed; /* in the first result of a batch: how many messages the handler was given */

@@ -169,9 +169,8 @@ place_of_dead_letter(const JobHeader *job, const Selector *ordered_by, const Rec
 	if (holds_key)
 		put_position(json, job, job->lane);
 
-	/* If the receiver has read the key, doing so again cannot end the process. */
-	if (job->kind != JOB_PARK || job->lane != SELECTOR_UNKNOWN)
-		place_put_ordering_key(json, ordered_by, message);
+	/* The receiver has read the key in the same way, so this is safe even for a message that has crashed its process. */
+	place_put_ordering_key(json, ordered_by, message);
 	appendStringInfoChar(json, '}');
 	return json->data;
 }

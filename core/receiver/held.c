@@ -516,7 +516,8 @@ write_lanes(void *arg)
 	put(request, "sorted", "[");
 	for (; sorting->known < sorting->count; sorting->known++)
 	{
-		sorting->lanes[sorting->known] = put_sorted_row(request, definition->ordered_by, &sorting->rows[sorting->known]);
+		sorting->lanes[sorting->known] =
+		    put_sorted_row(request, definition->ordered_by, &sorting->rows[sorting->known]);
 		if (sorting->lanes[sorting->known] == UNKNOWN_LANE)
 			break;
 		MemoryContextReset(scratch);

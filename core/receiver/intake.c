@@ -783,8 +783,7 @@ show_state(Intake *intake, const Conditions *conditions, StepClock *clock)
 	                     .repeated_since = intake->backlog != NULL ? backlog_repeated_since(intake->backlog) : DT_NOEND,
 	                     .held = intake->held != NULL ? held_problem(intake->held) : NULL,
 	                     .subscriptions = intake->nsubscriptions,
-	                     .cannot_spill = intake->no_spill_until != 0,
-	                     .prefetch = intake->prefetch};
+	                     .cannot_spill = intake->no_spill_until != 0};
 
 	for (int i = 0; i < intake->nsubscriptions; i++)
 		activity.in_flight += subscription_in_flight(intake->subscriptions[i]);

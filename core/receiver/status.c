@@ -349,11 +349,6 @@ why_impaired(ConsumerStatus *status, const Activity *activity, StepClock *clock)
 	if (status->failing_since != 0 && status->postponed && activity->definition->is_stream &&
 	    step_elapsed(clock, status->failing_since, REPORT_AFTER_MS))
 		return "the handler has postponed a message, and the rest of the stream waits behind it";
-	if (status->failing_since != 0 && status->stats.in_flight >= activity->prefetch &&
-	    !activity->definition->is_stream && step_elapsed(clock, status->failing_since, REPORT_AFTER_MS))
-		return status->postponed
-		           ? "messages behind a postponed one fill the prefetch and hold up all other keys"
-		           : "messages behind a failing one fill the prefetch and hold up all other keys; see last_error";
 	if (status->stats.given_up_in_a_row >= REPORT_FAILED)
 		return "its last " CppAsString2(
 		    REPORT_FAILED) " messages were all dead-lettered, parked or skipped; see last_error";

@@ -13,7 +13,7 @@ typedef struct ConsumerStatus
 {
 	ConsumerStats stats;
 	bool changed;
-	bool postponed;            /* the last message that was held in place had not failed */
+	bool postponed;            /* the last message that has waited in a stream had not failed */
 	TimestampTz failing_since; /* the first retry in place since a message was accepted; 0: none */
 	TimestampTz retry_at;      /* when the longest wait for a retry in place ends */
 	TimestampTz log_at;        /* no absorbed error is logged before this */
@@ -50,7 +50,6 @@ typedef struct Activity
 	bool cannot_spill;           /* temporary files have failed */
 	int subscriptions;
 	int in_flight;
-	int prefetch;
 } Activity;
 
 /* `inherited`: what an earlier worker has counted for it, or NULL. */

@@ -180,7 +180,8 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 	if (holds_its_key(attempt))
 		result->status = JOB_HELD;
 	if (consumer->on_error != ON_ERROR_SKIP)
-		set_aside(attempt, outcome == CONSUME_PARKED ? COPY_PARKED : COPY_DEAD_LETTER, error, result->status == JOB_HELD);
+		set_aside(attempt, outcome == CONSUME_PARKED ? COPY_PARKED : COPY_DEAD_LETTER, error,
+		          result->status == JOB_HELD);
 }
 
 /* Make a dead letter of the failure at which the consumer had stopped. */

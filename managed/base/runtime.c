@@ -184,17 +184,37 @@ mul_size(Size s1, Size s2)
 	return s1;
 }
 
-/* ---- hash tables with binary keys; no caller keeps more than some ten thousand entries ---- */
+/* ---- hash tables with binary keys ---- */
 
-#define BUCKETS 4096
+#define FIRST_BUCKETS 1024
 
 struct HTAB
 {
 	MemoryContext context;
 	HASHCTL info;
 	long count;
-	HASHELEMENT *buckets[BUCKETS]; /* the entry follows its element */
+	uint32 nbuckets;       /* a power of two */
+	HASHELEMENT **buckets; /* the entry follows its element */
 };
+
+static void
+resize(HTAB *table, uint32 nbuckets)
+{
+	HASHELEMENT **buckets = MemoryContextAllocZero(table->context, nbuckets * sizeof(HASHELEMENT *));
+	HASHELEMENT *element;
+
+	for (uint32 i = 0; i < table->nbuckets; i++)
+		while ((element = table->buckets[i]) != NULL)
+		{
+			table->buckets[i] = element->link;
+			element->link = buckets[element->hashvalue & (nbuckets - 1)];
+			buckets[element->hashvalue & (nbuckets - 1)] = element;
+		}
+	if (table->buckets != NULL)
+		pfree(table->buckets);
+	table->buckets = buckets;
+	table->nbuckets = nbuckets;
+}
 
 HTAB *
 hash_create(const char *tabname, long nelem, const HASHCTL *info, int flags)
@@ -206,6 +226,7 @@ hash_create(const char *tabname, long nelem, const HASHCTL *info, int flags)
 		elog(ERROR, "unsupported flags for hash table \"%s\"", tabname);
 	table->context = context;
 	table->info = *info;
+	resize(table, FIRST_BUCKETS);
 	return table;
 }
 
@@ -225,7 +246,8 @@ hash_get_num_entries(HTAB *hashp)
 void *
 hash_search(HTAB *hashp, const void *keyPtr, HASHACTION action, bool *foundPtr)
 {
-	HASHELEMENT **link = &hashp->buckets[hash_bytes(keyPtr, (int) hashp->info.keysize) % BUCKETS];
+	uint32 hash = hash_bytes(keyPtr, (int) hashp->info.keysize);
+	HASHELEMENT **link = &hashp->buckets[hash & (hashp->nbuckets - 1)];
 	HASHELEMENT *element;
 
 	while ((element = *link) != NULL && memcmp(element + 1, keyPtr, hashp->info.keysize) != 0)
@@ -236,7 +258,9 @@ hash_search(HTAB *hashp, const void *keyPtr, HASHACTION action, bool *foundPtr)
 	{
 		element = *link = MemoryContextAllocZero(hashp->context, sizeof(HASHELEMENT) + hashp->info.entrysize);
 		memcpy(element + 1, keyPtr, hashp->info.keysize);
-		hashp->count++;
+		element->hashvalue = hash;
+		if (++hashp->count > hashp->nbuckets)
+			resize(hashp, 2 * hashp->nbuckets);
 	}
 	else if (element != NULL && action == HASH_REMOVE)
 	{
@@ -259,7 +283,7 @@ hash_seq_search(HASH_SEQ_STATUS *status)
 {
 	HASHELEMENT *element = status->curEntry;
 
-	while (element == NULL && status->curBucket < BUCKETS)
+	while (element == NULL && status->curBucket < status->hashp->nbuckets)
 		element = status->hashp->buckets[status->curBucket++];
 	if (element == NULL)
 		return NULL;

@@ -94,10 +94,16 @@ def test_a_wrong_handler_or_role_is_refused(db, arguments, options, sqlstate):
     assert refusal(db, "consumer_create", *arguments, **options).sqlstate == sqlstate
 
 
+def test_an_ordered_consumer_may_retry_for_days(db):
+    call(db, "consumer_create", "c", "q", "f", max_attempts=11, retry_delay="1 day", ordered_by="id")
+    assert definition(db)["retry_delay"] == "1 day"
+
+
+@pytest.mark.extension_only("streams need the extension")
 def test_waits_in_place_are_limited_to_ten_minutes(db):
-    call(db, "consumer_create", "c", "q", "f", max_attempts=11)
-    assert "max_attempts to 10" in refusal(db, "consumer_alter", "c", ordered_by="id").message_hint
-    call(db, "consumer_alter", "c", ordered_by="id", retry_delay="1 min", retry_backoff=1)
+    call(db, "consumer_create", "c", "q", "f", stream_offset="first")
+    assert "max_attempts to 10" in refusal(db, "consumer_alter", "c", max_attempts=11).message_hint
+    call(db, "consumer_alter", "c", max_attempts=11, retry_delay="1 min", retry_backoff=1)
 
 
 @pytest.mark.extension_only("streams need the extension")

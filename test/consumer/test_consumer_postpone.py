@@ -88,12 +88,11 @@ def test_its_expiration_ends_it(db):
         "it would expire before its next attempt: the handler postponed it")
 
 
-@pytest.mark.long_only(except_every=2)
-@pytest.mark.extension_only("streams need the extension", cases=["stream"])
-@pytest.mark.parametrize("kind", ["ordered", "stream"])
-def test_a_message_is_held_for_ten_minutes_at_most(db, kind):
-    start(db, kind, """RETURN CASE currval('calls') WHEN 1 THEN acemq.postpone('1 s')
-                                                    WHEN 2 THEN acemq.postpone('9 min 59.5 s') END;""")
+@pytest.mark.long_only
+@pytest.mark.extension_only("streams need the extension")
+def test_a_stream_reader_waits_for_ten_minutes_at_most(db):
+    start(db, "stream", """RETURN CASE currval('calls') WHEN 1 THEN acemq.postpone('1 s')
+                                                        WHEN 2 THEN acemq.postpone('9 min 59.5 s') END;""")
     publish_all(db, [({"n": n}, {"headers": {"key": "a"}}) for n in range(2)])
     assert db.vhost.get("q.dlq", WAIT).headers["x-acemq-error"] == (
         "it would be held for more than 10 minutes: the handler postponed it")
@@ -110,11 +109,19 @@ def test_a_stream_reader_stops_at_that_limit_by_default(db):
     assert await_numbers(db, 2) == [0, 1]
 
 
-@pytest.mark.extension_only("streams need the extension", cases=["stream"])
 @pytest.mark.long_only
-@pytest.mark.parametrize("kind", ["ordered", "stream"])
-def test_a_postponed_message_that_holds_up_all_others_is_reported(db, kind):
-    start(db, kind, UNTIL_READY, prefetch=2)
+def test_a_postponement_of_a_day_holds_up_no_other_key(db):
+    start(db, "ordered", UNTIL_READY.replace("50 ms", "1 day"), prefetch=2)
+    publish_all(db, [({"n": n}, {"message_id": f"m{n}", "headers": {"key": key}}) for n, key in enumerate("aaab")])
+    await_consumer(db, acked=1, in_flight=0, problem=None)
+    assert db.sql("SELECT attempts, due_at > now() + '23 h' FROM acemq.held_messages ORDER BY id") == [
+        (0, True), (0, None), (0, None)]
+
+
+@pytest.mark.extension_only("streams need the extension")
+@pytest.mark.long_only
+def test_a_postponed_message_that_holds_up_a_stream_is_reported(db):
+    start(db, "stream", UNTIL_READY, prefetch=2)
     publish_all(db, [({"n": n}, {"message_id": f"m{n}", "headers": {"key": key}}) for n, key in enumerate("aab")])
     eventually(lambda: "postponed" in (consumer(db)["problem"] or ""))
     db.sql("INSERT INTO ready DEFAULT VALUES")

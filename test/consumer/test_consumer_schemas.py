@@ -272,7 +272,8 @@ def test_a_consumer_that_has_stopped_at_an_unknown_version_goes_on_by_itself(db,
     ("payload:order.id", "A 7"), pytest.param("routing_key,header:tenant", "q, acme", marks=pytest.mark.long_only)])
 def test_a_stopped_consumer_shows_the_ordering_key(db, ordered_by, value):
     db.vhost.declare("q")
-    call(db, "consumer_define", "q", "q", handler(db, "RAISE 'no';"), json.dumps({"ordered_by": ordered_by}))
+    call(db, "consumer_define", "q", "q", handler(db, "RAISE 'no';"),
+         json.dumps({"ordered_by": ordered_by, "on_error": "stop"}))
     publish(db, {"order": {"id": "A 7"}}, message_id="m1", headers={"tenant": "acme"})
     assert await_consumer(db, state="stopped")["problem"].endswith(f': no (its ordered_by value is "{value}")')
 

@@ -140,10 +140,21 @@ def test_a_stop_lets_running_calls_finish(db, app, relay):
     assert len(app.posts()) == 100
 
 
+def test_a_bad_message_holds_only_its_key(db, app, relay):
+    app.handle = lambda message: Answer(422, "no") if message["id"] == "m2" else ACCEPTED
+    define(db, ordered_by="payload:of")
+    publish_ordered(db, 8, keys=2)
+    await_consumer(db, acked=5, in_flight=0, state="consuming")
+    assert db.sql("SELECT message_id, held FROM acemq.dead_letters") == [("m2", 2)]
+    app.handle = lambda message: ACCEPTED
+    db.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters")
+    assert [message["id"] for message in app.await_accepted(8)][5:] == ["m2", "m4", "m6"]
+
+
 @pytest.mark.long_only
 def test_an_ordered_endpoint_stops_at_a_bad_message_until_it_is_skipped(db, app, relay):
     app.handle = lambda message: Answer(422, "no") if message["id"] == "m2" else ACCEPTED
-    define(db, ordered_by="payload:of")
+    define(db, ordered_by="payload:of", on_error="stop")
     publish_ordered(db, 6, keys=1)
     assert 'failed at message "m2"' in await_consumer(db, state="stopped")["problem"]
     assert [message["id"] for message in app.accepted] == ["m0", "m1"]

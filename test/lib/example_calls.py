@@ -227,6 +227,8 @@ EXAMPLES = {
     "_consume_next": call(SETTINGS, "NULL", "NULL"),
     "_consume_open": call("0", error="55006"),
     "_consume_outdated_at": call("true"),
+    "_consume_held_read": call("{consumer}", """'{{"list": 1}}'"""),
+    "_consume_held_write": call("{consumer}", "'{{}}'", "''"),
     "_consume_prefetch": call(*CONSUMER, "0"),
     "_consume_quit_if_outdated": call(),
     "_consume_record": call("{consumer}", "ARRAY['k', 'k']", "ARRAY['t', 't']", "'1 h'"),

@@ -32,6 +32,15 @@ def await_at_gate(db, count=1):
     return eventually(lambda: len(rows := db.sql(query)) == count and [pid for (pid,) in rows], f"{count} at the gate")
 
 
+def stuck_if(db, condition):
+    """PL/pgSQL that keeps a message unacknowledged, at no cost in attempts: it waits for a lock in vain.
+
+    Give the consumer a short timeout.  After each one the other messages pass, and after 20 this one fails.
+    """
+    db.sql("SELECT pg_advisory_lock(2)")
+    return f"IF {condition} THEN PERFORM pg_advisory_xact_lock(2); END IF;"
+
+
 def handlers(db):
     return [pid for (pid,) in db.cluster.sql("SELECT pid FROM pg_stat_activity WHERE datname = %s"
                                              " AND 'acemq handler' IN (backend_type, application_name)", (db.name,))]

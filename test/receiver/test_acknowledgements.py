@@ -10,7 +10,7 @@ import pytest
 from cluster import Cluster, Database
 from consuming import assert_clean, await_consumer, call, consume, consumer, publish_numbers
 from proxy import Proxy
-from receiving import await_numbers, eventually, kill_worker, numbers, own_server
+from receiving import await_numbers, eventually, kill_worker, numbers, own_server, stuck_if
 
 
 @pytest.mark.both_installs
@@ -77,8 +77,8 @@ def test_a_silent_broker_does_not_hold_up_a_stop_with_running_handlers(broker):
 
 @pytest.mark.long_only
 def test_a_cumulative_acknowledgement_stops_at_an_unfinished_message(db):
-    consume(db, "IF m.id = 'm5' AND NOT m.redelivered THEN RAISE 'later'; END IF;",
-            ordered_by="id", idempotency_key="none", max_attempts=2, retry_delay="4 min")
+    consume(db, stuck_if(db, "m.id = 'm5' AND NOT m.redelivered"), ordered_by="id", idempotency_key="none",
+            timeout="1 s")
     publish_numbers(db, range(1, 51))
     await_consumer(db, acked=49, in_flight=1)
     kill_worker(db)

@@ -6,14 +6,10 @@ import pytest
 
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, calls, consume, consumer, effects,
                        handler, publish, publish_all, publish_numbers)
-from receiving import AT_GATE, await_at_gate, closed_gate, eventually
+from receiving import AT_GATE, await_at_gate, closed_gate, eventually, stuck_if
 
 EXPIRED = "could not be handled: it has expired"
 
-# The message "first" fails and is held in place, and with it the later ones of an ordered consumer.
-HOLD = dict(code="IF m.id = 'first' THEN RAISE 'no'; END IF;", on_error="dead_letter",
-            ordered_by="routing_key", max_attempts=2,
-            retry_delay="5 min")
 
 
 def outlast(seconds, since):
@@ -26,7 +22,8 @@ def outlast(seconds, since):
 @pytest.mark.parametrize("ordered_by", ["none", "routing_key"])
 def test_it_expires_behind_a_slow_handler(db, ordered_by):
     with closed_gate(db):
-        consume(db, AT_GATE, ordered_by=ordered_by, timeout="10 min")
+        consume(db, AT_GATE, ordered_by=ordered_by, on_error="stop" if ordered_by != "none" else None,
+                timeout="10 min")
         publish_numbers(db, [0])
         for name, expiration in [("late", "1000"), ("m0", "1000"), ("at once", "0"), ("in time", "600000")]:
             publish(db, {}, message_id=name, expiration=expiration)
@@ -122,7 +119,8 @@ def test_pauses_cost_no_property_and_keep_within_the_delivery_limit(db, name, va
 def test_a_redelivery_does_not_renew_the_expiration(db):
     db.vhost.declare("q")
     publish(db, {}, message_id="first")
-    consume(db, declare=False, **HOLD)
+    consume(db, stuck_if(db, "m.id = 'first'"), declare=False, on_error="dead_letter", ordered_by="routing_key",
+            timeout="1 s")
     publish(db, {}, message_id="late", expiration="6000")
     await_consumer(db, in_flight=2)
     seen = time.monotonic()

@@ -73,14 +73,16 @@ def test_a_retry_holds_back_only_its_key(db):
             ordered_by="header:key", max_attempts=2, retry_delay="4 min")
     a, b = {"headers": {"key": "a"}}, {"headers": {"key": "b"}}
     publish_all(db, [({"fail": 1}, a), ({"n": 1}, a), ({"n": 2}, b), ({"fail": 1}, {}), ({"n": 3}, {})])
-    await_consumer(db, acked=2, retried=2, in_flight=3)
+    await_consumer(db, acked=2, retried=2, in_flight=0)
     assert numbers(db) == [2, 3]
+    assert db.sql("SELECT payload FROM acemq.held_messages ORDER BY id") == [({"fail": 1},), ({"n": 1},)]
 
 
 @pytest.mark.long_only
 @pytest.mark.both_installs
 def test_later_messages_wait_for_one_that_has_failed(db):
-    consume(db, "IF m.payload ->> 'n' = '1' THEN RAISE 'not yet'; END IF;", ordered_by="payload:key")
+    consume(db, "IF m.payload ->> 'n' = '1' THEN RAISE 'not yet'; END IF;", ordered_by="payload:key",
+            on_error="stop")
     publish_keyed(db, 3, 1)
     await_until(lambda: consumer(db)["state"] == "stopped" or len(numbers(db)) == 2, 60)
     assert numbers(db) == [0]
@@ -92,22 +94,25 @@ def test_later_messages_wait_for_one_that_has_failed(db):
 
 @pytest.mark.long_only
 @pytest.mark.both_installs
-def test_which_definitions_stop_by_default(db):
+def test_which_definitions_hold_by_default(db):
     def on_error(function, *arguments, **options):
         call(db, function, "q", *arguments, **options)
         return consumer(db)["on_error"]
 
     function, responder = handler(db), handler(db, "RETURN '1';", "answer", "jsonb")
-    assert on_error("consumer_define", "q", function, '{"ordered_by": "id"}') == "stop"
-    assert on_error("consumer_define", "q", function, '{"ordered_by": "id", "on_error": "dead_letter"}') != "stop"
-    assert on_error("consumer_alter", max_attempts=2) != "stop"
+    assert on_error("consumer_define", "q", function, '{"ordered_by": "id"}') == "hold"
+    assert on_error("consumer_define", "q", function, '{"ordered_by": "id", "on_error": "dead_letter"}') == "dead_letter"
+    assert on_error("consumer_alter", max_attempts=2) == "dead_letter"
     assert on_error("consumer_define", "q", responder, '{"ordered_by": "id", "mode": "serve"}') is None
     assert on_error("consumer_define", "q", function) is None
-    assert on_error("consumer_alter", ordered_by="id") == "stop"
+    assert on_error("consumer_alter", ordered_by="id") == "hold"
 
     db.sql("UPDATE acemq.consumer SET on_error = NULL")  # as 1.5.0 has stored it
     assert on_error("consumer_create", "q", function, ordered_by="id") is None
     assert on_error("consumer_alter", max_attempts=2) == "stop"
+    assert on_error("consumer_alter", max_attempts=1) == on_error("consumer_create", "q", function, ordered_by="id")
+    assert consumer(db)["on_error"] == "stop"
+    assert on_error("consumer_define", "q", function, '{"ordered_by": "id"}') == "hold"
 
 
 @pytest.mark.long_only
@@ -210,9 +215,10 @@ def test_short_messages_do_not_wait_behind_a_long_one(db, ordered_by, held):
 
 
 @pytest.mark.long_only
-def test_a_failing_key_that_fills_the_prefetch_is_reported(db):
+def test_a_failing_key_does_not_fill_the_prefetch(db):
     consume(db, "RAISE 'later';", ordered_by="payload:key", max_attempts=500, retry_delay="0.5 s", retry_backoff=1)
     publish_keyed(db, 101, 1)
-    eventually(lambda: "fill the prefetch" in (consumer(db)["problem"] or ""))
+    eventually(lambda: db.value("SELECT count(*) FROM acemq.held_messages") == 101)
+    await_consumer(db, in_flight=0)
     handler(db, name="handle_q")
     await_consumer(db, acked=101, problem=None)

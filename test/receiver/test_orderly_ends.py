@@ -5,11 +5,12 @@ import threading
 
 import pytest
 
-from consuming import assert_clean, await_consumer, call, consume, handler, publish_numbers
+from consuming import assert_clean, await_consumer, call, calls, consume, handler, publish_numbers
 from preload import preempted_database
-from receiving import AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, numbers, prefetches
+from receiving import AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, numbers, prefetches, stuck_if
 
 FAIL_BAD = "ASSERT m.id NOT IN (TABLE public.bad);"
+FIRST_AT_FIRST = "m.id = 'm0' AND NOT m.redelivered"
 STOPS = {"ordered_by": "routing_key", "on_error": "stop", "idempotency_key": "none"}
 
 
@@ -47,10 +48,10 @@ def reload_settings(db):
     pytest.param(reload_settings,
                  marks=[pytest.mark.long_only, pytest.mark.extension_only("only the worker reloads")])])
 def test_a_slow_queue_gets_every_acknowledgement(db, broker, end):
-    """The first message waits for its retry, so the others are acknowledged one by one."""
+    """The first message waits for a lock, so the others are acknowledged one by one."""
     db.vhost.declare("q", x_queue_type="quorum")
-    consume(db, f"{AT_GATE} ASSERT m.id <> 'm0' OR m.redelivered;", declare=False, ordered_by="id", prefetch=200,
-            idempotency_key="none", max_attempts=2, retry_delay="4 min")
+    consume(db, AT_GATE + stuck_if(db, FIRST_AT_FIRST), declare=False, ordered_by="id", prefetch=200,
+            idempotency_key="none", timeout="1 s")
     suspension = broker.suspended_queue(db.vhost, "q")
     with closed_gate(db):
         publish_numbers(db, range(200))
@@ -95,8 +96,8 @@ def stalled_log(broker):
 def test_a_stalled_log_gets_every_acknowledgement(db, broker, end, prefetch, ready):
     count = prefetch + ready
     db.vhost.declare("q", x_queue_type="quorum")
-    consume(db, f"{AT_GATE} ASSERT m.id <> 'm0' OR m.redelivered;", declare=False, ordered_by="id", prefetch=prefetch,
-            idempotency_key="none", max_attempts=2, retry_delay="4 min")
+    consume(db, AT_GATE + stuck_if(db, FIRST_AT_FIRST), declare=False, ordered_by="id", prefetch=prefetch,
+            idempotency_key="none", timeout="1 s")
     with contextlib.ExitStack() as stall:
         with closed_gate(db):
             publish_numbers(db, range(count))
@@ -155,10 +156,11 @@ def test_a_lower_prefetch_applies_before_the_backlog_ends(db, queue_type, taken,
     The gate makes the handler slow.  A quick one can keep the larger prefetch until it falls behind.
     """
     db.vhost.declare("q", x_queue_type=queue_type)
-    consume(db, f"ASSERT (m.payload ->> 'n')::int < {handled_first} AND (m.redelivered OR m.id <> 'm0');" + AT_GATE,
-            declare=False, on_error="dead_letter", ordered_by="routing_key", max_attempts=2, retry_delay="4 min")
+    consume(db, stuck_if(db, f"(m.payload ->> 'n')::int >= {handled_first} OR {FIRST_AT_FIRST}") + AT_GATE,
+            declare=False, on_error="dead_letter", ordered_by="routing_key", timeout="2 s")
     publish_numbers(db, range(500))
-    await_consumer(db, in_flight=100, retried=1)
+    await_consumer(db, in_flight=100)
+    eventually(lambda: calls(db) > 0)
     with closed_gate(db):
         call(db, "consumer_alter", "q", prefetch=5)
         await_at_gate(db)

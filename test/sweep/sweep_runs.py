@@ -277,7 +277,7 @@ class Consuming(Run):
         return self.site.own(self.site.db.value("SELECT ARRAY(SELECT id FROM effects ORDER BY place)"))
 
     def _dead(self):
-        return self.site.own(self.site.db.value("SELECT ARRAY(SELECT message_id FROM acemq.dead_letter)"))
+        return self.site.own(self.site.db.value("SELECT ARRAY(SELECT message_id FROM acemq.dead_letters)"))
 
     def _judge(self, arrived):
         effects, dead = self._effects(), self._dead()
