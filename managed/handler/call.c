@@ -37,7 +37,7 @@
 #define FINISH_CALL(result)                                                                                            \
 	"acemq._consume_finish(pg_catalog.current_setting('acemq_handler.settings', true), (" result ")::text)"
 
-/* The marks of the errors of acemq._consume_check() and acemq._consume_duplicates(). */
+/* The marks of the errors of acemq._consume_check() and acemq._consume_keys(). */
 #define BROKEN_SCHEMA "acemq.schema_validator"
 #define REUSED_ID     "acemq.idempotency"
 

@@ -92,6 +92,8 @@ AS $$
         '_state_stamp(text, text, text, text, boolean, boolean)',
         '_state_take_over(acemq._state_target, text[])',
         '_state_trigger_changes(text, jsonb)',
+        '_test_mark_key(text, text)',
+        '_test_record_key(text)',
         '_topology_definitions()'
     ]), to_regclass('acemq.settings') IS NULL
     UNION ALL
@@ -101,6 +103,7 @@ AS $$
         '_consume_begin_single(uuid, bigint, text, timestamptz, text, interval)',
         '_consume_definitions(text, interval, text)',
         '_consume_duplicates(text, text[], timestamptz, timestamptz)',
+        '_consume_duplicates(text[], text[], timestamptz, timestamptz)',
         '_consume_each(anyarray, uuid, bigint, text[], timestamptz, text[], text, text[], text[], bytea[], bytea[])',
         '_consume_check(bytea[])',
         '_consume_end(text)',

@@ -120,6 +120,7 @@ SELECT acemq.idempotency_purge();
 SELECT acemq.consumer_define('lagging', 'lagging', 'work');
 SELECT acemq._spare_keys('-infinity', now(), 500), acemq._forget_keys('lagging');
 SELECT acemq._renew_keys('{k}', '1 day'), acemq._key_marks('{k}');
+SELECT acemq._record_keys('{k, new}', '{t, t}', '1 day', '{}');
 -- == endpoint
 SELECT acemq.consumer_define('route', 'route', 'acemq.endpoint');
 SELECT acemq._consume_admit(id, xmin::text::bigint, '{k}', '{t}', ARRAY[acemq.make_message('1')], '{1}', '{1}', NULL),

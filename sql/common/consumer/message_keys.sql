@@ -6,6 +6,15 @@
 -- in claimed_by, which the AceMQ libraries neither read nor keep once a key is confirmed.
 --
 -- In these functions `type` is null if the key is not the id, or if the message states no type.
+-- A `key` is the stored one, from _scoped_key().
+--
+-- _key_verdict() is the rule.  _key_verdicts() applies it to a set of messages without writing, and
+-- _record_keys() also acts on it.  Most keys are new and need no rule, so acemq-relay's functions first
+-- insert them with a statement of their own.
+--
+-- The extension's table may have been transferred together with the outbox, so it is reached through
+-- _on_outbox().  In the plain install that function plans each statement anew, which is too slow for
+-- every duplicate.  So each install has its own _stored_key() and _renew_keys().
 
 CREATE OR REPLACE FUNCTION acemq._type_mark(type text) RETURNS text LANGUAGE sql STABLE
     RETURN 'type:' || CASE WHEN length(type) <= 59 THEN type
@@ -19,7 +28,35 @@ CREATE OR REPLACE FUNCTION acemq._id_conflict(mark text, type text) RETURNS text
 COMMENT ON FUNCTION acemq._id_conflict IS
     'internal: why a message is no duplicate of the confirmed key with this mark; null if it is one';
 
--- The table may have been transferred together with the outbox.
+-- The first three arguments are the key's row, or null if it has none.  The verdict is one of these:
+--
+--   new           the key has no row, or a claim that has expired
+--   in_progress   somebody has claimed it
+--   duplicate     it is confirmed.  It counts until it is purged, even if it has expired
+--   reused        it is confirmed for another event, as _id_conflict() explains
+CREATE OR REPLACE FUNCTION acemq._key_verdict(
+    state text, mark text, expires_at timestamptz, type text, at timestamptz)
+    RETURNS text LANGUAGE sql STABLE
+    RETURN CASE WHEN state COLLATE "C" = 'CONFIRMED'
+                THEN CASE WHEN acemq._id_conflict(mark, type) IS NULL THEN 'duplicate'
+                          ELSE 'reused' END
+                WHEN expires_at > at THEN 'in_progress'
+                ELSE 'new' END;
+COMMENT ON FUNCTION acemq._key_verdict IS 'internal: what the row of its key means for a message';
+
+-- A message without a key is new.  This function is inlined, so its caller must turn off
+-- enable_seqscan.
+CREATE OR REPLACE FUNCTION acemq._key_verdicts(keys text[], types text[], at timestamptz)
+RETURNS TABLE (place integer, key text, type text, verdict text, mark text, expires_at timestamptz)
+    LANGUAGE sql STABLE
+AS $$
+    SELECT k.place::integer, k.key, k.type,
+           acemq._key_verdict(s.state, s.mark, s.expires_at, k.type, at), s.mark, s.expires_at
+    FROM unnest(keys, types) WITH ORDINALITY AS k (key, type, place)
+    LEFT JOIN LATERAL acemq._stored_key(k.key) s ON true
+$$;
+COMMENT ON FUNCTION acemq._key_verdicts IS 'internal: the verdict on each of a set of messages';
+
 CREATE OR REPLACE FUNCTION acemq._key_marks(keys text[]) RETURNS jsonb
     LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
 AS $$
@@ -31,20 +68,91 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._key_marks IS 'internal: the marks of these idempotency keys, by key';
 
--- A sender repeats a message for as long as another subscriber's queue refuses it, which can outlast the
--- retention.  Only a key in the second half of that costs a write.  Its recorded_at stays, because a
--- stored result and a stream reader's seek go by it.
-CREATE OR REPLACE FUNCTION acemq._renew_keys(keys text[], retention interval) RETURNS void
-    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+-- The condition is the verdict new once more, because another transaction may have come first.
+-- Of equal keys, the first gives its mark.
+CREATE OR REPLACE FUNCTION acemq._confirm_new_keys(keys text[], marks text[], retention interval)
+    RETURNS text[] LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     at constant timestamptz := clock_timestamp();
 BEGIN
-    UPDATE acemq.idempotency SET expires_at = at + retention WHERE ctid = ANY (ARRAY(
-        SELECT ctid FROM acemq.idempotency
-        WHERE message_id = ANY (keys)
-          AND (state = 'CONFIRMED' AND expires_at < at + retention / 2) IS TRUE
-        FOR NO KEY UPDATE SKIP LOCKED));
+    RETURN ARRAY(SELECT key FROM acemq._on_outbox($q$
+        INSERT INTO acemq.idempotency AS old (message_id, state, claimed_by, recorded_at, expires_at)
+        SELECT DISTINCT ON (key) key, 'CONFIRMED', mark,
+               ($1 ->> 'at')::timestamptz, ($1 ->> 'until')::timestamptz
+        FROM unnest(($1 ->> 'keys')::text[], ($1 ->> 'marks')::text[])
+             WITH ORDINALITY AS k (key, mark, place)
+        ORDER BY key, place
+        ON CONFLICT (message_id) DO UPDATE
+        SET state = excluded.state, claimed_by = excluded.claimed_by,
+            recorded_at = excluded.recorded_at, expires_at = excluded.expires_at
+        WHERE old.state <> 'CONFIRMED' AND old.expires_at <= excluded.recorded_at
+        RETURNING message_id::text
+        $q$, jsonb_build_object('keys', keys::text, 'marks', marks::text,
+                                'at', at, 'until', at + retention)) AS r (key text));
 END $$;
-COMMENT ON FUNCTION acemq._renew_keys IS
-    'internal: gives the keys of duplicates their whole retention again, if they have less than half';
+COMMENT ON FUNCTION acemq._confirm_new_keys IS
+    'internal: confirms the keys that are missing or whose claim has expired, and returns them';
+
+-- A sender repeats a message for as long as another subscriber's queue refuses it, which can outlast the
+-- retention.  Only a key in the second half of that costs a write.  _renew_keys() leaves its recorded_at,
+-- because a stored result and a stream reader's seek go by that.
+CREATE OR REPLACE FUNCTION acemq._renewal_limit(at timestamptz, retention interval)
+    RETURNS timestamptz LANGUAGE sql STABLE
+    RETURN at + retention / 2;
+COMMENT ON FUNCTION acemq._renewal_limit IS
+    'internal: the key of a duplicate is renewed if it expires before this time';
+
+-- Confirms the new keys of messages that are about to be handled, and renews those of duplicates.
+-- `written` has the keys that the caller has just inserted.  Such a key belongs to the first message
+-- that has it, and the later ones are judged by its row.
+--
+-- The results name messages by their positions.  If one is in progress or reused, the caller must
+-- roll back.  `reason` explains one of the reused ones, not always the first.
+CREATE OR REPLACE FUNCTION acemq._record_keys(
+    keys text[], types text[], retention interval, written text[],
+    OUT duplicates integer[], OUT is_in_progress boolean, OUT first_reused integer, OUT reason text)
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    at timestamptz;
+    new_places integer[];
+    first_expiry timestamptz;
+BEGIN
+    FOR pass IN 1 .. 2 LOOP
+        at := clock_timestamp();
+        SELECT array_agg(place ORDER BY place) FILTER (WHERE verdict = 'duplicate'),
+               array_agg(place) FILTER (WHERE verdict = 'new'),
+               -- A key that is still new after the first pass was lost to another transaction.
+               bool_or(verdict IN ('in_progress', 'new')),
+               min(place) FILTER (WHERE verdict = 'reused'),
+               min(acemq._id_conflict(mark, type)) FILTER (WHERE verdict = 'reused'),
+               min(expires_at)
+        INTO duplicates, new_places, is_in_progress, first_reused, reason, first_expiry
+        FROM (SELECT *, min(place) OVER (PARTITION BY key) AS first
+              FROM acemq._key_verdicts(keys, types, at) WHERE key IS NOT NULL) v
+        WHERE place > first OR key NOT IN (SELECT unnest(written));
+
+        EXIT WHEN new_places IS NULL OR pass = 2;
+        written := written || (
+            SELECT acemq._confirm_new_keys(array_agg(key ORDER BY place),
+                                           array_agg(acemq._type_mark(type) ORDER BY place), retention)
+            FROM unnest(keys, types) WITH ORDINALITY AS k (key, type, place)
+            WHERE place IN (SELECT unnest(new_places)));
+    END LOOP;
+
+    IF first_reused IS NULL AND NOT is_in_progress
+       AND first_expiry < acemq._renewal_limit(at, retention) THEN
+        PERFORM acemq._renew_keys(keys, retention);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._record_keys IS
+    'internal: confirms the new keys of messages, and tells which messages are not new';
+
+-- An object or an array is hashed.  content_field() in the extension takes its binary form instead,
+-- which tells the same values apart.
+CREATE OR REPLACE FUNCTION acemq._field_key(field jsonb) RETURNS text LANGUAGE sql STABLE
+    RETURN CASE WHEN jsonb_typeof(field) IN ('object', 'array')
+                THEN encode(sha256(convert_to(field::text, 'UTF8')), 'hex')
+                ELSE nullif(field #>> '{}', '') END;
+COMMENT ON FUNCTION acemq._field_key IS 'internal: a field of a payload as a key, without the scope';

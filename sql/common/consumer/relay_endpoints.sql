@@ -4,9 +4,11 @@
 -- Returns a row for each message, or none if the consumer or the `subjects` that have a schema have
 -- changed.  The state is one of these:
 --
---   duplicate   its key is confirmed.  As for a SQL handler, a key counts until it is purged
+--   duplicate   as _key_verdict() defines it
 --   invalid     it breaks its schema, or another event has used its id, as `problem` says
 --   new         with its request.  `problem` says why its JSON could not be parsed
+--
+-- A claimed key counts as new, because the route has claimed it, and answers for it.
 --
 -- message_keys.sql explains `types`.  The message is null if the program only asks for the key.
 -- `payloads` has the JSON of each message, and `checks` what must fit a schema.
@@ -33,6 +35,7 @@ BEGIN
         RETURN;
     END IF;
     stored := ARRAY(SELECT acemq._scoped_key(c.idempotency_scope, key) FROM unnest(keys) key);
+    -- Not _key_verdicts(), which in the extension would wait for a lock on the outbox.
     SELECT jsonb_object_agg(message_id, claimed_by) INTO marks FROM acemq.idempotency i
     WHERE message_id = ANY (stored) AND (i.state = 'CONFIRMED') IS TRUE;
 
@@ -43,8 +46,11 @@ BEGIN
         request_id := NULL;
         request_body := NULL;
         IF jsonb_exists(marks, stored[place]) THEN
-            problem := acemq._id_conflict(marks ->> stored[place], types[place]);
-            state := CASE WHEN problem IS NULL THEN 'duplicate' ELSE 'invalid' END;
+            state := acemq._key_verdict('CONFIRMED', marks ->> stored[place], NULL, types[place], NULL);
+            IF state = 'reused' THEN
+                state := 'invalid';
+                problem := acemq._id_conflict(marks ->> stored[place], types[place]);
+            END IF;
         ELSIF checks[place] IS NOT NULL THEN
             problem := acemq._endpoint_refusal(c.name, c.deploy COLLATE "default", m, checks[place]);
             state := CASE WHEN problem IS NULL THEN 'new' ELSE 'invalid' END;
@@ -90,7 +96,8 @@ AS $$
 DECLARE
     c record;
     stored text[];
-    claimed text[];
+    claimed text[]; -- null if all keys were missing
+    at constant timestamptz := clock_timestamp();
 BEGIN
     PERFORM acemq._consume_check_owner();
     SELECT name, idempotency_scope INTO c FROM acemq.consumer t
@@ -115,6 +122,12 @@ BEGIN
             END;
         END LOOP;
     END;
+    IF claimed IS NOT NULL THEN
+        PERFORM acemq._renew_keys(stored, retention) FROM acemq.idempotency
+        WHERE message_id = ANY (stored)
+          AND (expires_at < acemq._renewal_limit(at, retention)) IS TRUE
+        LIMIT 1;
+    END IF;
     PERFORM acemq._dead_letter_settle(
         c.name, ARRAY(SELECT unnest(stored) EXCEPT SELECT unnest(claimed)));
     RETURN QUERY SELECT place FROM generate_subscripts(stored, 1) place
@@ -123,7 +136,8 @@ END $$;
 COMMENT ON FUNCTION acemq._consume_record IS
     'internal: confirms the keys of the messages that an endpoint has accepted';
 
--- A key that the application has confirmed gets the mark of its type here.
+-- Unlike _record_keys(), this follows the work, so a confirmed key is no duplicate.  If the application
+-- has confirmed it, it gets the mark of its type here.  The result is null if all keys were missing.
 CREATE OR REPLACE FUNCTION acemq._endpoint_confirm(stored text[], types text[], retention interval)
     RETURNS text[]
     LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
@@ -139,18 +153,17 @@ BEGIN
     ON CONFLICT (message_id) DO NOTHING;
     GET DIAGNOSTICS added = ROW_COUNT;
     IF added = cardinality(stored) THEN
-        RETURN ARRAY[]::text[];
+        RETURN NULL;
     END IF;
     UPDATE acemq.idempotency
     SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = at, expires_at = at + retention
-    WHERE message_id = ANY (stored) AND (state <> 'CONFIRMED' AND expires_at <= at) IS TRUE;
+    WHERE message_id = ANY (stored) AND acemq._key_verdict(state, NULL, expires_at, NULL, at) = 'new';
 
     SELECT jsonb_object_agg(key, acemq._type_mark(type)) INTO marks
     FROM unnest(stored, types) AS k (key, type) WHERE type IS NOT NULL;
     UPDATE acemq.idempotency SET claimed_by = marks ->> message_id
     WHERE message_id = ANY (stored)
       AND (state = 'CONFIRMED' AND claimed_by IS NULL AND jsonb_exists(marks, message_id)) IS TRUE;
-    PERFORM acemq._renew_keys(stored, retention);
     RETURN ARRAY(SELECT message_id::text FROM acemq.idempotency
                  WHERE message_id = ANY (stored) AND (state <> 'CONFIRMED') IS TRUE);
 END $$;

@@ -23,9 +23,7 @@ AS $$
 DECLARE
     field constant jsonb := (acemq._parse_payload(bytes)).payload #> path;
 BEGIN
-    RETURN CASE WHEN jsonb_typeof(field) IN ('object', 'array')
-                THEN encode(sha256(convert_to(field::text, 'UTF8')), 'hex')
-                ELSE nullif(field #>> '{}', '') END;
+    RETURN acemq._field_key(field);
 END $$;
 COMMENT ON FUNCTION acemq._consume_field IS 'internal: a field of a payload as a key';
 

@@ -1,16 +1,24 @@
 -- For test_drain(): what happens to a message before and after its handler, as in bgworker/handler/admit.c and
 -- core/verdict.  That code needs transactions of its own, so it cannot run here.  test_drain_twins.py compares the two.
 
--- As core/message/selector.c.  Null if a part is missing; a header counts only if it is a string or an integer.
+-- As core/message/selector.c.  Null if a part is missing; a header counts only if it is a string or a
+-- whole number.  A stored selector may be a single name with a comma in it.
 CREATE OR REPLACE FUNCTION acemq._test_key(selector text, m acemq.message) RETURNS text LANGUAGE plpgsql STABLE STRICT AS $$
 DECLARE
+    parts text[] := regexp_split_to_array(selector, ', *');
     part text;
     name text;
+    header jsonb;
     key text;
     keys text[];
 BEGIN
-    FOREACH part IN ARRAY regexp_split_to_array(selector, ', *') LOOP
+    IF EXISTS (SELECT FROM unnest(parts) p
+               WHERE p !~ '^(id|correlation_id|routing_key|(header|property|payload):.*)$') THEN
+        parts := ARRAY[selector];
+    END IF;
+    FOREACH part IN ARRAY parts LOOP
         name := substr(part, strpos(part, ':') + 1);
+        header := CASE WHEN part LIKE 'header:%' THEN m.headers -> name END;
         key := CASE
             WHEN part IN ('id', 'header:x-acemq-id') THEN m.id
             WHEN part IN ('correlation_id', 'header:x-acemq-correlation') THEN m.correlation_id
@@ -18,10 +26,14 @@ BEGIN
             WHEN part = 'header:x-acemq-causation' THEN m.causation_id
             WHEN part = 'header:x-acemq-type' THEN m.type
             WHEN part = 'header:x-acemq-origin' THEN m.origin
-            WHEN part LIKE 'payload:%' THEN m.payload #>> string_to_array(name, '.')
+            WHEN part = 'header:x-acemq-version' THEN m.version::text
+            WHEN part LIKE 'payload:%' THEN acemq._field_key(m.payload #> string_to_array(name, '.'))
             WHEN part LIKE 'property:%' THEN m.properties ->> name
-            WHEN part LIKE 'header:%' AND (jsonb_typeof(m.headers -> name) = 'string' OR m.headers ->> name ~ '^-*[0-9]+$')
-            THEN m.headers ->> name END;
+            WHEN jsonb_typeof(header) = 'string' THEN header #>> '{}'
+            -- A floating-point number counts as far as it is exact.
+            WHEN jsonb_typeof(header) = 'number' THEN (
+                SELECT trunc(n)::text FROM CAST(header AS numeric) n
+                WHERE scale(n) = 0 OR n = trunc(n) AND abs(n) <= 2::numeric ^ 53) END;
         IF concat(key) = '' THEN
             RETURN NULL;
         END IF;
@@ -130,16 +142,54 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._test_prepare IS 'internal: the role and the query with which to call a handler, or why its consumer would stop';
 
-CREATE OR REPLACE FUNCTION acemq._test_mark_key(key text, type text) RETURNS void
-    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+-- An acemq.message has no reserved headers, and its attributes have defaults where those are missing.
+CREATE OR REPLACE FUNCTION acemq._test_has_header(row_id bigint, name text) RETURNS boolean
+    LANGUAGE plpgsql
 AS $$
+DECLARE
+    properties constant bytea := (acemq._test_read(row_id, NULL, false)).properties;
 BEGIN
-    PERFORM FROM acemq._on_outbox($q$
-        UPDATE acemq.idempotency SET claimed_by = $1 ->> 1
-        WHERE message_id = $1 ->> 0 RETURNING true
-        $q$, jsonb_build_array(key, acemq._type_mark(type))) AS r (is_marked boolean);
+    RETURN acemq._amqp_edit_headers(properties, ARRAY[name], '')
+           IS DISTINCT FROM acemq._amqp_edit_headers(properties, '{}', '');
 END $$;
-COMMENT ON FUNCTION acemq._test_mark_key IS 'internal: stores a message''s type with its new key';
+COMMENT ON FUNCTION acemq._test_has_header IS 'internal: whether a row of the outbox has a header';
+
+CREATE OR REPLACE FUNCTION acemq._test_stored_key(row_id bigint, c acemq.consumer, m acemq.message)
+    RETURNS text LANGUAGE plpgsql
+AS $$
+DECLARE
+    part text;
+BEGIN
+    FOREACH part IN ARRAY coalesce(regexp_split_to_array(c.idempotency_key, ', *'), '{}') LOOP
+        CONTINUE WHEN NOT starts_with(part, 'header:x-acemq-');
+        IF NOT acemq._test_has_header(row_id, substr(part, length('header:') + 1)) THEN
+            RETURN NULL;
+        END IF;
+    END LOOP;
+    RETURN acemq._scoped_key(c.idempotency_scope, acemq._test_key(c.idempotency_key, m));
+END $$;
+COMMENT ON FUNCTION acemq._test_stored_key IS
+    'internal: the idempotency key of a row of the outbox, as it is stored; null if it has none';
+
+-- The verdict is that of _key_verdict().  Like a consumer, this waits a second for a key that an open
+-- transaction has written.
+CREATE OR REPLACE FUNCTION acemq._test_take_key(key text, type text, OUT verdict text, OUT reason text)
+    LANGUAGE plpgsql SET lock_timeout = '1s'
+AS $$
+DECLARE
+    retention constant interval := (acemq._consume_settings() -> 'retention')::bigint * interval '1 us';
+    recorded record;
+BEGIN
+    recorded := acemq._record_keys(ARRAY[key], ARRAY[type], retention, '{}');
+    verdict := CASE WHEN recorded.is_in_progress THEN 'in_progress'
+                    WHEN recorded.first_reused IS NOT NULL THEN 'reused'
+                    WHEN recorded.duplicates IS NOT NULL THEN 'duplicate'
+                    ELSE 'new' END;
+    reason := recorded.reason;
+EXCEPTION WHEN lock_not_available THEN
+    verdict := 'in_progress';
+END $$;
+COMMENT ON FUNCTION acemq._test_take_key IS 'internal: _record_keys() for the one message of a drain';
 
 CREATE OR REPLACE FUNCTION acemq._test_admit(row_id bigint, consumer text, m acemq.message, problem text, undecodable boolean,
                                              OUT verdict text, OUT cause text, OUT reason text)
@@ -147,28 +197,30 @@ CREATE OR REPLACE FUNCTION acemq._test_admit(row_id bigint, consumer text, m ace
 AS $$
 DECLARE
     c constant acemq.consumer := acemq._test_consumer(consumer);
-    key constant text := acemq._scoped_key(c.idempotency_scope, acemq._test_key(c.idempotency_key, m));
-    key_type constant text := CASE c.idempotency_key WHEN 'id' THEN m.type END;
-    claim acemq.claim;
+    key constant text := acemq._test_stored_key(row_id, c, m);
+    key_type text;
+    key_verdict text;
 BEGIN
     IF c.skips IS NOT NULL AND jsonb_exists(c.skips, acemq._test_message_name(m)) THEN
         verdict := 'skip';
         RETURN;
     END IF;
+    -- As attempt_key_type(): the routing key that stands in for a missing type does not count.
+    IF c.idempotency_key = 'id'
+       AND (m.properties ->> 'type' <> '' OR acemq._test_has_header(row_id, 'x-acemq-type')) THEN
+        key_type := m.type;
+    END IF;
     IF key IS NOT NULL THEN
-        claim := acemq._test_record_key(key);
+        SELECT * INTO key_verdict, reason FROM acemq._test_take_key(key, key_type);
     END IF;
-    IF claim = 'claimed' AND key_type IS NOT NULL THEN
-        PERFORM acemq._test_mark_key(key, key_type);
-    END IF;
-    IF claim = 'claimed' AND c.dead_letters = 'table' THEN
+    IF key_verdict = 'new' AND c.dead_letters = 'table' THEN
         PERFORM acemq._dead_letter_settle(c.name, ARRAY[key]);
     END IF;
-    IF claim = 'duplicate' THEN
-        reason := acemq._id_conflict(acemq._key_marks(ARRAY[key]) ->> key, key_type);
-        verdict := CASE WHEN reason IS NULL THEN 'duplicate' ELSE 'reject' END;
-        cause := CASE WHEN reason IS NOT NULL THEN acemq._error_text('unusable') END;
-    ELSIF claim = 'in_progress' THEN
+    IF key_verdict = 'duplicate' THEN
+        verdict := 'duplicate';
+    ELSIF key_verdict = 'reused' THEN
+        SELECT 'reject', acemq._error_text('unusable') INTO verdict, cause;
+    ELSIF key_verdict = 'in_progress' THEN
         SELECT 'postpone', '5 s' INTO verdict, reason;
     ELSIF undecodable OR m.payload IS NULL AND NOT c.takes_message AND NOT c.takes_body THEN
         SELECT 'park', 'could not be decoded', problem INTO verdict, cause, reason;
@@ -228,7 +280,7 @@ DECLARE
 BEGIN
     IF NOT acemq._dead_letter_add(c.id, CASE WHEN parked THEN 'parked' ELSE 'dead_lettered' END, m, error, code, NULL, properties,
         (SELECT body FROM acemq._on_outbox('SELECT body FROM acemq.outbox WHERE id = $1::bigint', to_jsonb(row_id)) AS (body bytea)),
-        acemq._scoped_key(c.idempotency_scope, acemq._test_key(c.idempotency_key, m)))
+        acemq._test_stored_key(row_id, c, m))
     THEN
         PERFORM acemq._test_add_copy(row_id, c.queue || CASE WHEN parked THEN '.parked' ELSE '.dlq' END, properties, NULL, NULL);
     END IF;

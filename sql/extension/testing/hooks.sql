@@ -10,21 +10,6 @@ CREATE OR REPLACE FUNCTION acemq._test_read(row_id bigint, queue text, with_cont
     LANGUAGE c SET enable_seqscan = off SET jit = off AS 'MODULE_PATHNAME', 'acemq_test_read';
 COMMENT ON FUNCTION acemq._test_read IS 'internal: a row of the outbox as it would be received, and why it has no payload';
 
-CREATE OR REPLACE FUNCTION acemq._test_record_key(key text) RETURNS acemq.claim
-    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
-AS $$
-DECLARE
-    claim acemq.claim;
-BEGIN
-    -- For a consumer, a key counts until it is purged.
-    PERFORM FROM acemq._on_outbox($q$ SELECT true FROM acemq.idempotency WHERE message_id = $1 #>> '{}' AND state = 'CONFIRMED' $q$,
-                                  to_jsonb(key)) AS r (is_confirmed boolean);
-    claim := CASE WHEN FOUND THEN 'duplicate' ELSE acemq.idempotency_claim(key, owner => 'test_drain') END;
-    PERFORM acemq.idempotency_confirm(key, owner => 'test_drain') WHERE claim = 'claimed';
-    RETURN claim;
-END $$;
-COMMENT ON FUNCTION acemq._test_record_key IS 'internal: stores an idempotency key as confirmed, if it is new';
-
 CREATE OR REPLACE FUNCTION acemq._test_role_problem(role name) RETURNS text LANGUAGE sql AS $$ SELECT NULL $$;
 COMMENT ON FUNCTION acemq._test_role_problem IS 'internal: why _test_run_as() cannot switch to a role; in the extension it always can';
 

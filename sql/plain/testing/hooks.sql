@@ -30,22 +30,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._test_read IS 'internal: a row of the outbox as it would be received, and why it has no payload';
 
--- Not idempotency_claim(), which would hold a lock for each key of the drain.
-CREATE OR REPLACE FUNCTION acemq._test_record_key(key text) RETURNS acemq.claim
-    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
-AS $$
-BEGIN
-    INSERT INTO acemq.idempotency AS i
-    SELECT key, 'CONFIRMED', NULL, at, at + (acemq._settings()).idempotency_retention FROM clock_timestamp() at
-    ON CONFLICT (message_id) DO UPDATE
-    SET state = 'CONFIRMED', claimed_by = NULL, recorded_at = excluded.recorded_at, expires_at = excluded.expires_at
-    WHERE i.state <> 'CONFIRMED' AND i.expires_at <= excluded.recorded_at;
-    RETURN CASE WHEN FOUND THEN 'claimed'
-                WHEN (SELECT state = 'CONFIRMED' FROM acemq.idempotency WHERE message_id = key COLLATE "C")
-                THEN 'duplicate' ELSE 'in_progress' END;
-END $$;
-COMMENT ON FUNCTION acemq._test_record_key IS 'internal: stores an idempotency key as confirmed, if it is new';
-
 CREATE OR REPLACE FUNCTION acemq._test_role_problem(role name) RETURNS text LANGUAGE sql AS $$
     SELECT format('role "%s" needs the privilege TEMPORARY on the database for test_drain()', role)
     WHERE NOT has_database_privilege(role, current_database(), 'TEMPORARY')
