@@ -121,6 +121,10 @@ BEGIN
     body := acemq._without_bom(body);
     RETURN convert_from(body, 'UTF8')::jsonb;
 EXCEPTION WHEN data_exception OR feature_not_supported OR internal_error THEN
+    -- No JSON has a zero byte, and finding stand-ins would take a step for each, as in UTF-16.
+    IF position(decode('00', 'hex') IN body) > 0 THEN
+        RETURN NULL;
+    END IF;
     BEGIN
         RETURN acemq._json_with_stand_ins(body)::jsonb;
     EXCEPTION WHEN data_exception OR program_limit_exceeded OR out_of_memory OR internal_error THEN
