@@ -241,6 +241,13 @@ class Cluster:
     def promote(self):
         self.run("pg_ctl", "promote", "-D", self.data, "-w")
 
+    def take_address_of(self, other):
+        """Start at the port and the socket of another cluster.  Both must be stopped."""
+        self.port, self.sockets = other.port, other.sockets
+        self.settings["unix_socket_directories"] = self.sockets
+        self._write_settings()
+        self.start()
+
     # -- talking to it ------------------------------------------------------
 
     def connect(self, dbname="postgres", autocommit=True, **more):

@@ -1,0 +1,206 @@
+"""A seeded history of an ordered consumer: senders, an operator, deploys and faults, beside key_model.py."""
+
+import json
+import time
+
+import pika
+
+from checks import await_until
+from key_model import PLANS, Model
+
+HANDLER_OF = {"single": "single", "batch": "batch", "endpoint": "acemq.endpoint"}
+
+
+class History:
+    """The steps are methods.  Each follows a burst of messages, so it meets a consumer at work."""
+
+    def __init__(self, site, generator, keys=12, burst=25, wait=60, has_idempotency_key=True):
+        self.site, self.generator, self.model = site, generator, Model()
+        self.keys, self.burst, self.wait, self.has_idempotency_key = keys, burst, wait, has_idempotency_key
+        self.queue, self.name, self.selector, self.is_split = "orders.0", "billing", "payload:key", False
+        self.taken = []
+        self.deploy()
+
+    def take(self, steps):
+        for step in steps:
+            self.taken.append(step)
+            self.send_burst()
+            time.sleep(self.generator.choice([0, 0.02, 0.1]))  # when the step comes
+            self.operate()
+            if hasattr(self, step):
+                getattr(self, step)()
+            else:
+                getattr(self.site, step)(self.generator)
+            self.observe()
+
+    # -- senders ------------------------------------------------------------
+
+    def new_message(self, key, plan):
+        message_id = f"m{len(self.model.payloads)}"
+        self.model.send(message_id, {"key": key, "alias": f"order {key}", "plan": plan, "sent": time.time()})
+        return message_id
+
+    def send_burst(self):
+        """One message in ten is sent again: a recent one, or one that has needed a person."""
+        ids = []
+        for plan in self.generator.choices(list(PLANS), PLANS.values(), k=self.burst):
+            ids.append(self.new_message(self.generator.randrange(self.keys), plan))
+            if self.has_idempotency_key and self.generator.random() < 0.1:
+                troubled = [sent for sent, payload in self.model.payloads.items() if payload["plan"] != "good"]
+                ids.append(self.generator.choice(self.generator.choice([ids, troubled or ids])))
+        self.publish(ids)
+
+    def publish(self, ids):
+        with self.site.vhost.channel() as channel:
+            channel.confirm_delivery()
+            for message_id in ids:
+                payload = self.model.payloads[message_id]
+                properties = pika.BasicProperties("application/json", message_id=message_id, delivery_mode=2)
+                route = "odd" if payload["key"] % 2 else "even"
+                # A queue that is starting refuses messages.
+                await_until(lambda: not channel.basic_publish("orders", route, json.dumps(payload), properties, True),
+                            self.wait, "the broker takes a message", ignoring=(pika.exceptions.NackError,))
+
+    # -- the operator -------------------------------------------------------
+
+    def dead_letters(self):
+        return self.site.sql("SELECT id, message_id, consumer FROM acemq.dead_letters ORDER BY id")
+
+    def call(self, function, *arguments):
+        placeholders = ", ".join(["%s"] * len(arguments))
+        assert self.site.sql(f"SELECT acemq.{function}({placeholders})", arguments) != [(False,)], (function, arguments)
+
+    def operate(self):
+        """Cure some dead letters, retry some in vain, and discard a message that waits behind others."""
+        to_resume = set()
+        for row, message_id, consumer in self.dead_letters():
+            assert message_id in self.model.bad, f"{message_id} needs a person without being bad: {self.report()}"
+            action = self.generator.choice(["cure", "cure", "resume", "retry", "thin out", "leave"])
+            if action == "resume" and self.model.payloads[message_id]["plan"] == "bug":
+                self.fix(message_id)
+                to_resume.add(consumer)
+            elif action in ("cure", "resume"):
+                self.cure(row, message_id)
+            elif action == "retry":
+                self.call("dead_letter_retry", row)
+            elif action == "thin out":
+                self.discard_one_behind(message_id)
+        for consumer in to_resume:
+            self.call("consumer_resume", consumer)
+
+    def fix(self, message_id):
+        self.site.sql("INSERT INTO fixed VALUES (%s)", (message_id,))
+        self.model.fix(message_id)
+
+    def cure(self, row, message_id):
+        payload = self.model.payloads[message_id]
+        if payload["plan"] == "bug":
+            self.fix(message_id)
+            self.call("dead_letter_retry", row)
+        elif payload["plan"] == "wrong":
+            self.model.correct(message_id)
+            self.call("dead_letter_retry", row, json.dumps({**payload, "plan": "corrected"}))
+        else:
+            self.discard(row, message_id)
+
+    def discard(self, row, message_id):
+        self.call("dead_letter_discard", row)
+        self.model.discard(message_id)
+        self.fix(message_id)
+
+    def discard_one_behind(self, holder):
+        ids = self.model.queues[self.model.payloads[holder]["key"]]
+        behind = self.site.sql("SELECT id, message_id FROM acemq.held_messages WHERE message_id = ANY (%s) ORDER BY id",
+                               (ids[ids.index(holder) + 1:],))
+        if behind:
+            self.discard(*self.generator.choice(behind))
+
+    def pause(self):
+        self.call("consumer_pause", self.name)
+        self.send_burst()
+        self.operate()
+        self.call("consumer_resume", self.name)
+
+    # -- deploys and faults -------------------------------------------------
+
+    def deploy(self, may_warn=False):
+        """A split gives the odd keys a consumer of their own.  It shares the scope, which warns."""
+        options = {"ordered_by": self.selector, "run_as": self.site.role, "concurrency": 2, "prefetch": 20,
+                   "max_attempts": 4, "retry_delay": "5 ms", "idempotency_scope": "billing",
+                   **({} if self.has_idempotency_key else {"idempotency_key": "none", "idempotency_scope": None}),
+                   **({"batch_size": 5} if self.site.kind == "batch" else {})}
+        consumers = ({self.name: (self.queue, ["even"]), "odd": ("orders.odd", ["odd"])} if self.is_split
+                     else {self.name: (self.queue, ["even", "odd"])})
+        calls = ["deploy_begin('shop')", "declare_exchange('orders')"]
+        for name, (queue, routes) in consumers.items():
+            calls += [f"declare_queue('{queue}', 'quorum')",
+                      *(f"bind('{queue}', 'orders', '{route}')" for route in routes),
+                      f"consumer_define('{name}', '{queue}', '{HANDLER_OF[self.site.kind]}', %(options)s)"]
+        self.site.sql("SET acemq.deploy_strict = off;" * (may_warn or self.is_split)
+                      + "".join(f"SELECT acemq.{call};" for call in [*calls, "deploy_end()"]),
+                      {"options": json.dumps({name: value for name, value in options.items() if value})})
+        self.call("topology_wait", "60 s")
+
+    def move(self):
+        self.queue = self.generator.choice([f"orders.{n}" for n in range(3) if f"orders.{n}" != self.queue])
+        self.deploy()
+
+    def rename(self):
+        self.name = "invoicing" if self.name == "billing" else "billing"
+        self.deploy()
+
+    def change_selector(self):
+        """The keys are the same ones under other names, so the stored lanes are stale."""
+        self.selector = "payload:alias" if self.selector == "payload:key" else "payload:key"
+        self.deploy()
+
+    def split_or_merge(self):
+        """Both need empty queues.  A merge takes the held keys along, but before a split none may be left."""
+        if self.is_split:
+            self.rest()
+        else:
+            self.finish()
+        self.is_split = not self.is_split
+        self.deploy(may_warn=True)
+
+    def failover(self):
+        with self.site.failover():
+            self.send_burst()
+            time.sleep(0.5)  # the primary works on messages that its standby will never have
+
+    # -- checks -------------------------------------------------------------
+
+    def observe(self):
+        """Check the effects so far, and return what Model.at_rest() does."""
+        [(effects, holders, waiting)] = self.site.sql("""
+            SELECT (SELECT coalesce(jsonb_agg(jsonb_build_array(id, is_corrected) ORDER BY n), '[]') FROM effects),
+                   ARRAY(SELECT message_id FROM acemq.dead_letters WHERE ordering_key IS NOT NULL),
+                   ARRAY(SELECT message_id FROM acemq.held_messages)""")
+        self.model.check(effects)
+        done = {message_id for message_id, _ in effects}
+        # The original of a corrected message may come again before the correction has run, and then waits too.
+        return done, set(holders), set(waiting) - (done & self.model.corrected)
+
+    def is_drained(self):
+        return self.site.sql("SELECT bool_and(moving_from IS NULL AND in_flight = 0) FROM acemq.consumers")[0][0]
+
+    def rest(self):
+        """Without any call, each key gets as far as its first bad message, and all behind that are rows."""
+        await_until(lambda: self.observe() == self.model.at_rest() and self.is_drained(), self.wait, self.report, 0.1)
+
+    def finish(self):
+        while self.model.bad:
+            self.rest()
+            for row, message_id, _ in self.dead_letters():
+                self.cure(row, message_id)
+        self.rest()
+        assert self.site.sql("SELECT id, kind, message_id FROM acemq.dead_letter") == []
+
+    def report(self):
+        differences = {name: {"missing": sorted(expected - found), "extra": sorted(found - expected)}
+                       for name, found, expected in zip(("done", "holders", "waiting"), self.observe(),
+                                                        self.model.at_rest())}
+        consumers = self.site.sql("SELECT name, state, problem, last_error, in_flight, moving_from FROM acemq.consumers")
+        rows = self.site.sql("SELECT id, consumer, kind, message_id, ordering_key, attempts, error"
+                             " FROM acemq.dead_letter ORDER BY id LIMIT 30")
+        return f"after {self.taken}: {differences}\n{consumers}\n{rows}"

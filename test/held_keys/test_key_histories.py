@@ -1,0 +1,92 @@
+"""G13: whatever happens, the messages of a key take effect once and in order, and a bad one delays no other key."""
+
+import contextlib
+import os
+import random
+
+import pytest
+
+from key_history import History
+from key_site import Site
+
+SEEDS = [int(seed) for seed in os.environ.get("ACEMQ_SEEDS", "1").split()]
+KINDS = ["single", "batch", "endpoint"]
+FAULTS = ["kill", "kill", "freeze", "cut_connections", "restart_broker", "crash_server", "failover"]
+DEPLOYS = ["move", "rename", "change_selector", "split_or_merge", "split_or_merge"]
+CALM = ["pause", "rest"]
+
+
+@pytest.fixture
+def new_site(install, broker):
+    broker.ensure_running()
+    vhost = broker.vhost()
+    with contextlib.ExitStack() as stack:
+        def new(kind, **options):
+            site = Site(stack, install, vhost, kind, **options)
+            stack.callback(lambda: print(site.logs()))
+            return site
+
+        yield new
+    broker.ensure_running()
+    broker.delete_vhost(vhost)
+
+
+def live(site, seed, steps, **options):
+    generator = random.Random(seed)
+    history = History(site, generator, **options)
+    history.take(generator.sample(steps, len(steps)))
+    history.finish()
+
+
+@pytest.mark.both_installs
+def test_a_short_history(new_site):
+    live(new_site("single"), 1, ["kill", "move", "rename", "rest"])
+
+
+@pytest.mark.long_only
+@pytest.mark.both_installs
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("kind", KINDS)
+def test_faults_and_deploys(new_site, kind, seed, long_run):
+    live(new_site(kind), f"{kind} {seed}", (FAULTS + DEPLOYS + CALM) * (4 if long_run else 1))
+
+
+@pytest.mark.long_only
+@pytest.mark.plain_only("the extension's handlers do not connect")
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.sampled
+def test_behind_a_pooler(new_site, kind, seed):
+    live(new_site(kind, pooled=True), f"pooled {kind} {seed}", ["kill", "cut_connections", "cut_connections", "failover", "rename", *CALM])
+
+
+@pytest.mark.long_only
+@pytest.mark.both_installs
+@pytest.mark.parametrize("seed", SEEDS)
+def test_at_repeatable_read(new_site, seed):
+    live(new_site("single", isolation="repeatable read"), f"isolated {seed}", ["kill", "move", "rename", *CALM * 2])
+
+
+@pytest.mark.long_only
+@pytest.mark.both_installs
+@pytest.mark.parametrize("seed", SEEDS)
+def test_without_idempotency_keys(new_site, seed):
+    """Such a message can take effect again after a crash, so nothing is killed."""
+    live(new_site("single"), f"keyless {seed}", ["rename", "change_selector", *CALM * 3], has_idempotency_key=False)
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("damage, finding", [
+    ("UPDATE acemq.dead_letter SET id = id + 1000 WHERE message_id = 'm2'", "m3 has overtaken m2"),
+    ("DELETE FROM acemq.dead_letter WHERE message_id = 'm2'", "m3 has overtaken m2"),
+    ("DELETE FROM acemq.dead_letter WHERE message_id = 'm3'", "'done': {'missing': .'m3'"),
+    ("DELETE FROM acemq.idempotency", "m0 was handled twice")], ids=["reordered", "lost", "last one lost", "repeated"])
+def test_a_history_notices_damage(new_site, damage, finding):
+    history = History(new_site("single"), random.Random(1))
+    history.publish([history.new_message(1, plan) for plan in ("good", "bug", "good", "good")])
+    history.rest()
+    history.site.sql(damage)
+    history.wait = 10
+    with pytest.raises(AssertionError, match=finding):
+        history.publish(["m0"])
+        history.finish()
