@@ -78,8 +78,8 @@ def consumer(stage, database, queue, handler, options=None, **environment):
         database.sql("SELECT acemq.consumer_drop('bench')")
 
 
-def await_count(database, query, count):
-    await_until(lambda: database.value(query) >= count, 600, "the messages are handled", interval=0.1)
+def await_count(database, query, count, timeout=600):
+    await_until(lambda: database.value(query) >= count, timeout, "the messages are handled", interval=0.1)
 
 
 def await_effects(database, count):

@@ -199,11 +199,11 @@ class Stage:
 
 
 class MemoryWatch:
-    """Looks at the memory of a database's worker while something runs; `most`, in bytes."""
+    """Looks at the memory of a database's worker, or of another process, while something runs; `most`, in bytes."""
 
-    def __init__(self, database):
+    def __init__(self, database, pid=None):
         self.most = 0
-        self._pid = database.status()["worker_pid"]
+        self._pid = pid or database.status()["worker_pid"]
         self._done = threading.Event()
         self._thread = threading.Thread(target=self._run)
 

@@ -130,7 +130,7 @@ class Site:
             relay.start()
         if not self.relays:
             self.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = %s",
-                     (generator.choice(["acemq receiver", "acemq receiver", "acemq handler"]),))
+                     (generator.choice(["acemq worker", "acemq worker", "acemq handler"]),))
 
     def freeze(self, generator):
         """A relay stands still for longer than its lease, and then goes on as if it still had it."""
