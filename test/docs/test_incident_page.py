@@ -18,6 +18,8 @@ STATES = {
     "held": ("", {}, "attempts > 0"),
     "retired": ("", {}, "attempts > 0"),
     "waiting for a retry": (FAILS, {"max_attempts": 2, "retry_delay": "1 h"}, "not_before > now()"),
+    "waiting with its key": (FAILS, {"ordered_by": "routing_key", "max_attempts": 2, "retry_delay": "1 h"},
+                             "due_at > now()"),
     "dead": (FAILS, {}, "kind = 'dead_lettered'"),
     "parked": ("RETURN acemq.park('broken');", {}, "kind = 'parked'"),
     "stopped at": (FAILS, {"on_error": "stop"}, "problem LIKE 'failed at%'"),
