@@ -18,7 +18,7 @@ QUEUES = [f"q{n}" for n in range(6)]
 SCHEMA = """
 CREATE TABLE seen (effect jsonb);
 CREATE FUNCTION note(m acemq.message) RETURNS void LANGUAGE sql AS $$
-    INSERT INTO seen SELECT jsonb_build_array(
+    INSERT INTO seen (effect) SELECT jsonb_build_array(
         m.queue, CASE WHEN m.id LIKE 'm%' THEN m.id END, m.exchange, m.routing_key, m.type, m.attempt, m.correlation_id,
         m.causation_id, m.error, m.payload, (SELECT jsonb_object_agg(key, value) FROM jsonb_each(m.headers)
                                              WHERE key IN ('h', 'i', 'x-j', 'acemq-error', 'acemq-error-code'))) $$;
@@ -138,3 +138,48 @@ def test_a_drain_has_the_effects_of_a_broker(db, cluster, seed):
                 database.sql("DELETE FROM acemq.outbox")
         await_until(lambda: not any(db.vhost.count(queue) for queue in QUEUES[1:]) and is_idle(db), WAIT)
         assert outcome(db) == expected
+
+
+HELD = """
+    SELECT (SELECT jsonb_object_agg(key, effects) FROM (
+                SELECT effect -> 9 ->> 'k' AS key, jsonb_agg(effect ORDER BY n) AS effects FROM seen GROUP BY 1) keys),
+           ARRAY(SELECT (message_id, kind, ordering_key, held, attempts, error)::text FROM acemq.dead_letters ORDER BY 1),
+           ARRAY(SELECT (message_id, attempts, due_at IS NULL)::text FROM acemq.held_messages ORDER BY ordering_key, id)"""
+CURES = ["""dead_letter_retry(id, payload || '{"plan": ["retry", "accept"]}')""", "dead_letter_discard(id)",
+         "dead_letter_retry(id)", "dead_letter_retry(id, payload - 'plan')"]
+
+
+@pytest.mark.long_only(except_every=6)
+@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.compares_installs
+def test_a_drain_holds_the_keys_that_a_consumer_holds(db, cluster, seed):
+    """Each wave has new messages, copies of earlier ones, and a call for each dead letter that holds a key."""
+    rng = random.Random(seed)
+    options = {"ordered_by": "payload:k", "max_attempts": 2, "retry_delay": rng.choice(["0", "10 ms"]),
+               **({"on_error": "dead_letter", "dead_letters": "table"} if seed == 5 else {})}
+    sent = {}
+    with cluster.database("twin") as extension, managed.plain_database(cluster, "plain_twin") as plain:
+        for database in (db, extension, plain):
+            database.sql(SCHEMA + """ALTER TABLE seen ADD n serial;
+                SELECT acemq.declare_exchange('e'), acemq.declare_queue('q', 'classic'), acemq.bind('q', 'e', '#')""")
+            call(database, "consumer_define", "q", "q", "act", json.dumps(options))
+        for _ in range(4):
+            copies = rng.sample(list(sent), min(len(sent), 4))
+            new = {f"m{len(sent) + n}": json.dumps({"k": rng.randrange(4), "plan": rng.choices(
+                ["accept", "raise", "retry", "reject", "park"], [10, 3, 3, 1, 1], k=2)}) for n in range(15)}
+            sent |= new
+            holders = extension.sql("SELECT message_id FROM acemq.dead_letters WHERE ordering_key IS NOT NULL ORDER BY 1")
+            cures = "".join(f"SELECT acemq.{rng.choice(CURES)} FROM acemq.dead_letters WHERE message_id = '{holder}';"
+                            for (holder,) in holders)
+            sends = "".join(f"SELECT acemq.outbox_add('e', 'k', '{sent[id]}', message_id => '{id}', ordering_key => 'k');"
+                            for id in [*copies, *new])
+            for step in filter(None, (cures, sends)):
+                for database in (db, extension, plain):
+                    database.sql(step)
+                    while database is not db and database.sql("SELECT 1 FROM acemq.test_drain('1 s')"):
+                        pass
+                expected = extension.sql(HELD)
+                assert plain.sql(HELD) == expected
+                await_until(lambda: is_idle(db) and db.sql(HELD) == expected, WAIT,
+                            lambda: {"drain": expected, "broker": db.sql(HELD)}, 0.1)
+        assert expected[0][0] and expected[0][1]
