@@ -1,7 +1,7 @@
 -- For test_drain() and test_reply(): the outbox stands in for the broker's queues.
 --
 -- A message is marked as published while it is delivered, and deleted afterwards.  What would wait in a queue or in
--- the receiver is a copy for that queue, which is a row again.  The set tester may call the SECURITY DEFINER functions
+-- the receiver is a copy for that queue, which is a row again.  test_held.sql has held keys.  The set tester may call the SECURITY DEFINER functions
 -- directly.  So each refuses a database that relays, and they take the id of a row instead of a message to send.
 --
 -- Tests roll back, so the planner takes the tables for empty.  What runs for each message therefore
@@ -20,6 +20,7 @@ AS $$
 DECLARE
     seconds float8 := extract(epoch FROM advance);
     shift interval;
+    present timestamptz;
 BEGIN
     PERFORM acemq._refuse_if_relaying('test_drain'), acemq._require('advance', advance);
     IF seconds NOT BETWEEN 0 AND 36525 * 86400.0 THEN
@@ -34,13 +35,16 @@ BEGIN
             'ladder_due_at = ladder_due_at - shift FROM make_interval(secs => $1::float8) shift', to_jsonb(seconds));
         UPDATE acemq.saga_run SET waits_until = waits_until - shift, retry_at = retry_at - shift
         WHERE state IN ('running', 'compensating');
+        UPDATE acemq.dead_letter SET received_at = received_at - shift, due_at = due_at - shift WHERE lane IS NOT NULL;
     END IF;
     PERFORM acemq._saga_try_due(substr(name, 6), queue, NULL) FROM acemq.consumer WHERE mode = 'saga';
     PERFORM acemq._state_adopt(warns => false); -- a test database is often a copy of a template
     PERFORM acemq._resume_at_known_versions();
-    RETURN clock_timestamp();
+    present := clock_timestamp();
+    PERFORM acemq._test_release_all(present);
+    RETURN present;
 END $$;
-COMMENT ON FUNCTION acemq._test_advance IS 'internal: lets time pass for scheduled messages and saga runs';
+COMMENT ON FUNCTION acemq._test_advance IS 'internal: lets time pass for scheduled messages, held messages and saga runs';
 
 -- Time stands still during a drain, so that its result does not depend on how long the handlers take.
 -- What a stopped consumer has returned is at the head of its queue.
@@ -68,8 +72,9 @@ CREATE OR REPLACE FUNCTION acemq._test_copy_properties(row_id bigint, attempt in
 AS $$
 DECLARE
     original constant record := acemq._test_read(row_id, NULL, false);
-    headers constant jsonb := jsonb_strip_nulls(more_headers || jsonb_build_object(
-        'x-acemq-original-exchange', (original.message).exchange, 'x-acemq-original-routing-key', (original.message).routing_key));
+    headers constant jsonb := jsonb_strip_nulls(jsonb_build_object(
+        'x-acemq-original-exchange', (original.message).exchange, 'x-acemq-original-routing-key', (original.message).routing_key)
+        || more_headers);
 BEGIN
     RETURN coalesce(acemq._amqp_edit_headers(
         original.properties, '{CC, BCC, x-acemq-attempt}'::text[] || ARRAY(SELECT jsonb_object_keys(headers)),
@@ -78,6 +83,13 @@ BEGIN
         original.properties);
 END $$;
 COMMENT ON FUNCTION acemq._test_copy_properties IS 'internal: the encoded properties of a retry or dead letter of a row';
+
+CREATE OR REPLACE FUNCTION acemq._test_body(row_id bigint) RETURNS bytea LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (SELECT body FROM acemq._on_outbox('SELECT body FROM acemq.outbox WHERE id = $1::bigint',
+                                              to_jsonb(row_id)) AS (body bytea));
+END $$;
+COMMENT ON FUNCTION acemq._test_body IS 'internal: the body of a row, as it would be on the wire';
 
 -- give_up_after counts from this time, so a copy keeps it as its created_at.
 CREATE OR REPLACE FUNCTION acemq._test_first_due(row_id bigint) RETURNS timestamptz LANGUAGE plpgsql AS $$
@@ -112,6 +124,7 @@ DECLARE
     reached acemq.consumer[];
     is_delivered boolean;
     is_taken boolean;
+    holder uuid;
     c acemq.consumer;
 BEGIN
     PERFORM acemq._refuse_if_relaying('test_drain');
@@ -121,12 +134,15 @@ BEGIN
     IF NOT FOUND THEN
         RETURN;
     END IF;
+    IF acemq._test_is_held(o.lane) THEN
+        holder := (acemq._test_stands_for(row_id)).consumer;
+    END IF;
     m := (acemq._test_read(row_id, NULL, false)).message;
     routed := acemq._routed_queues(o.exchange, o.routing_key, m.headers);
     reached := ARRAY(
         SELECT DISTINCT ON (t.queue, CASE WHEN t.stream_offset IS NOT NULL THEN t.name END) t
         FROM acemq.consumer t
-        WHERE (t.queue || t.moving_from) && routed AND NOT acemq._is_endpoint(t.handler)
+        WHERE (t.queue || t.moving_from) && routed AND NOT acemq._is_endpoint(t.handler) AND t.id = coalesce(holder, t.id)
           AND (t.stream_offset IS NULL OR coalesce(substring(o.lane FROM '^acemq[.]test ([^ ]+)') = t.id::text, true))
         ORDER BY t.queue, CASE WHEN t.stream_offset IS NOT NULL THEN t.name END,
                  t.paused OR t.stopped IS NOT NULL, t.name);
@@ -145,6 +161,7 @@ BEGIN
     SET queues = excluded.queues, place = CASE WHEN a.queues = '{}' THEN a.place ELSE excluded.place END
     WHERE is_taken OR a.queues <> '{}';
     IF NOT is_taken THEN
+        PERFORM acemq._test_withdraw(row_id) WHERE holder IS NOT NULL;
         RETURN;
     END IF;
 
@@ -167,11 +184,18 @@ CREATE OR REPLACE FUNCTION acemq._test_remove(row_id bigint) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off
 AS $$
+DECLARE
+    held record;
 BEGIN
     PERFORM acemq._refuse_if_relaying('test_drain');
-    PERFORM acemq._test_on_outbox('DELETE FROM acemq.outbox WHERE id = $1::bigint', to_jsonb(row_id));
+    held := acemq._test_stands_for(row_id);
+    PERFORM acemq._test_withdraw(row_id);
+    IF held.id IS NOT NULL THEN
+        DELETE FROM acemq.dead_letter WHERE id = held.id AND (kind = 'held') IS TRUE;
+        PERFORM acemq._test_release(held.consumer, held.lane, NULL);
+    END IF;
 END $$;
-COMMENT ON FUNCTION acemq._test_remove IS 'internal: deletes a row that has been delivered or answered';
+COMMENT ON FUNCTION acemq._test_remove IS 'internal: deletes a row that has been delivered or answered, and the held row that it stands for';
 
 -- As core/verdict/reply.c.  Other clients than AceMQ's ignore the header, and so get the error in the body too.
 CREATE OR REPLACE FUNCTION acemq._test_add_reply(row_id bigint, body bytea, content_type text, error text) RETURNS void

@@ -23,8 +23,9 @@ AS $$
         c.name, acemq._scoped_key(c.idempotency_scope, acemq._test_key(c.idempotency_key, m)), m,
         CASE WHEN starts_with(m.content_type, 'application/vnd.acemq.avro') IS NOT TRUE
              THEN m.payload::text END) request
+    WHERE NOT acemq._test_key_waits(c, m)
 $$;
-COMMENT ON FUNCTION acemq._test_request IS 'internal: the request for one message of an endpoint';
+COMMENT ON FUNCTION acemq._test_request IS 'internal: the request for one message of an endpoint; null while its key is held';
 
 CREATE OR REPLACE FUNCTION acemq.test_requests(consumer text) RETURNS TABLE (id text, body text)
     LANGUAGE sql ROWS 10 SET search_path = pg_catalog, pg_temp
@@ -32,6 +33,7 @@ AS $$
     SELECT request.id, request.body
     FROM acemq.test_queue(acemq._test_endpoint_queue(consumer COLLATE "default")) m,
          acemq._test_request(consumer COLLATE "default", m) request
+    WHERE request.body IS NOT NULL
 $$;
 COMMENT ON FUNCTION acemq.test_requests IS
     'returns the webhook-id and the body that acemq-relay would post for each message in the queue of an endpoint';

@@ -65,7 +65,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._test_consumer IS 'internal: a consumer of a database that does not relay';
 
--- Behind a message that waits for its retry, the later ones of its lane become copies that are due at the same time.
+-- Behind a message that waits in the outbox, the later ones of its lane become copies that are due at the same time.
+-- Behind a held row they become held rows.
 CREATE OR REPLACE FUNCTION acemq._test_hold(row_id bigint, consumer text, m acemq.message) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off
@@ -73,8 +74,17 @@ AS $$
 DECLARE
     c constant acemq.consumer := acemq._test_consumer(consumer);
     lane constant text := acemq._test_lane(c, m);
+    held constant record := acemq._test_stands_for(row_id);
     held_until timestamptz;
 BEGIN
+    IF held.id IS NOT NULL THEN
+        -- An earlier row of its key may have failed since it got its stand-in.
+        IF (acemq._test_first_held(c.id, held.lane)).id = held.id THEN
+            RETURN false;
+        END IF;
+        PERFORM acemq._test_withdraw(row_id), acemq._test_release(c.id, held.lane, NULL);
+        RETURN true;
+    END IF;
     -- For test_queue().  _test_take() runs as the owner, and so may not read the content itself.
     UPDATE acemq.test_arrival a SET message = m WHERE a.row_id = _test_hold.row_id;
     IF lane IS NOT NULL THEN
@@ -86,6 +96,9 @@ BEGIN
     END IF;
     IF held_until IS NOT NULL THEN
         PERFORM acemq._test_add_copy(row_id, c.queue, acemq._test_copy_properties(row_id, m.attempt), held_until, lane);
+    ELSIF lane IS NOT NULL AND (acemq._test_first_held(c.id, (acemq._test_place(c, m)).lane)).id IS NOT NULL THEN
+        PERFORM acemq._test_append(row_id, c, m, 0, NULL, NULL, NULL);
+        RETURN true;
     END IF;
     RETURN held_until IS NOT NULL;
 END $$;
@@ -271,16 +284,19 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._test_forward IS 'internal: sends the result of a handler as the reply, or to the next step of its slip';
 
-CREATE OR REPLACE FUNCTION acemq._test_set_aside(row_id bigint, c acemq.consumer, m acemq.message, parked boolean, error text, code text)
+-- With a `held_lane`, the dead letter holds that key.
+CREATE OR REPLACE FUNCTION acemq._test_set_aside(row_id bigint, c acemq.consumer, m acemq.message, parked boolean, error text, code text,
+                                                 held_lane bigint)
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     properties constant bytea := acemq._test_copy_properties(row_id, m.attempt, jsonb_build_object(
         'x-acemq-error', error, 'acemq-error-code', code,
         'acemq-failed-at', to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24":"MI":"SS.MS"Z"')));
+    place constant jsonb := jsonb_strip_nulls(to_jsonb(acemq._test_place(c, m)) || jsonb_build_object(
+        'lane', held_lane, 'id', CASE WHEN held_lane IS NOT NULL THEN (acemq._test_stands_for(row_id)).id END));
 BEGIN
     IF NOT acemq._dead_letter_add(c.id, CASE WHEN parked THEN 'parked' ELSE 'dead_lettered' END, m, error, code, NULL, properties,
-        (SELECT body FROM acemq._on_outbox('SELECT body FROM acemq.outbox WHERE id = $1::bigint', to_jsonb(row_id)) AS (body bytea)),
-        acemq._test_stored_key(row_id, c, m))
+        acemq._test_body(row_id), acemq._test_stored_key(row_id, c, m), place)
     THEN
         PERFORM acemq._test_add_copy(row_id, c.queue || CASE WHEN parked THEN '.parked' ELSE '.dlq' END, properties, NULL, NULL);
     END IF;
@@ -289,7 +305,7 @@ COMMENT ON FUNCTION acemq._test_set_aside IS 'internal: keeps a dead letter as a
 
 -- The message returns to the head of its queue, followed by the others that the consumer holds.  The
 -- oldest messages of a lane have the latest due time, because those behind a retry get it one by one.
--- Attempts that were made in place begin anew.
+-- Attempts that were made in place begin anew.  A held message stays in its row instead.
 CREATE OR REPLACE FUNCTION acemq._test_stop(row_id bigint, c acemq.consumer, m acemq.message,
                                             error text, code text) RETURNS void
     LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
@@ -297,10 +313,8 @@ AS $$
 DECLARE
     head constant text := format('acemq.test %s returned', c.id);
     attempt constant integer := CASE WHEN c.ordered_by IS NULL THEN m.attempt ELSE 1 END;
-    ordering_key constant text := (
-        SELECT string_agg(acemq._test_key(part, m), ', ' ORDER BY n)
-        FROM regexp_split_to_table(c.ordered_by, ', *') WITH ORDINALITY AS parts (part, n)
-        WHERE acemq._test_key(c.ordered_by, m) IS NOT NULL);
+    ordering_key constant text := (acemq._test_place(c, m)).ordering_key;
+    is_held constant boolean := (acemq._test_stands_for(row_id)).id IS NOT NULL;
     behind record;
 BEGIN
     PERFORM acemq._consumer_stop(c.id, 0, jsonb_strip_nulls(jsonb_build_object(
@@ -309,7 +323,7 @@ BEGIN
                           ' (its ordered_by value is "' || ordering_key || '")'),
         'message', acemq._test_message_name(m), 'error', error, 'error_code', code)));
     FOR behind IN
-        SELECT row_id AS id, acemq._test_copy_properties(row_id, attempt) AS properties
+        SELECT row_id AS id, acemq._test_copy_properties(row_id, attempt) AS properties WHERE NOT is_held
         UNION ALL
         SELECT * FROM acemq._on_outbox($q$
             SELECT id, properties FROM acemq.outbox
@@ -321,6 +335,7 @@ BEGIN
         PERFORM acemq._test_add_copy(behind.id, c.queue, behind.properties, NULL, head);
         PERFORM acemq._test_remove(behind.id) WHERE behind.id <> row_id;
     END LOOP;
+    PERFORM acemq._test_withdraw(row_id) WHERE is_held;
 END $$;
 COMMENT ON FUNCTION acemq._test_stop IS 'internal: stops the consumer of a queue before a message';
 
@@ -331,8 +346,14 @@ CREATE OR REPLACE FUNCTION acemq._test_fail(row_id bigint, consumer text, m acem
 AS $$
 DECLARE
     c constant acemq.consumer := acemq._test_consumer(consumer);
+    stands_for constant record := acemq._test_stands_for(row_id);
+    lane constant bigint := CASE WHEN acemq._test_keeps_rows(c)
+                                 THEN coalesce(stands_for.lane, (acemq._test_place(c, m)).lane) END;
+    -- A person has already decided about the original of such a copy.
+    is_discarded constant boolean := reason IS NOT DISTINCT FROM acemq._error_text('discarded');
     seconds float8 := 0;
     stops boolean := false;
+    holds boolean := false;
 BEGIN
     IF verdict = 'skip' THEN
         SELECT skip ->> 'error', skip ->> 'error_code' INTO reason, code
@@ -356,10 +377,14 @@ BEGIN
                   WHEN verdict = 'reject' THEN coalesce(cause, 'the handler rejected it')
                   WHEN verdict = 'park' THEN coalesce(cause, 'the handler parked it') END;
     error := concat_ws(': ', cause, reason);
-    IF cause IS NOT NULL AND c.on_error = 'stop' THEN
+    IF cause IS NOT NULL AND c.on_error = 'stop' AND NOT is_discarded THEN
         stops := coalesce(c.drain_failures, 0) + 1 >= c.stop_after;
         UPDATE acemq.consumer SET drain_failures = coalesce(drain_failures, 0) + 1
         WHERE name = c.name AND NOT stops;
+    -- A saga's request is never sent again, and its compensation would wait behind it.
+    ELSIF cause IS NOT NULL AND c.on_error = 'hold' AND starts_with(m.reply_to, 'acemq.saga.') IS NOT TRUE THEN
+        holds := true;
+        stops := lane IS NULL AND NOT is_discarded OR strpos(reason, acemq._error_text('unknown_version')) > 0;
     END IF;
     outcome := CASE WHEN verdict = 'stop' OR stops THEN 'stopped'
                     WHEN cause IS NULL AND verdict <> 'skip' THEN CASE verdict WHEN 'retry' THEN 'retried' ELSE 'postponed' END
@@ -371,18 +396,26 @@ BEGIN
     IF stops AND c.stream_offset IS NULL THEN
         PERFORM acemq._test_stop(row_id, c, m, error, code);
         RETURN;
+    END IF;
+    -- What has stopped its consumer is due just after this drain.
+    IF outcome = 'stopped' THEN
+        seconds := 1e-6;
+    END IF;
+    IF outcome IN ('retried', 'postponed') AND lane IS NOT NULL OR outcome = 'stopped' AND stands_for.id IS NOT NULL THEN
+        PERFORM acemq._test_delay(row_id, c, m, (outcome = 'retried')::integer,
+                                  present + make_interval(secs => nullif(seconds, 0)), reason, code);
+        RETURN;
     ELSIF outcome IN ('retried', 'postponed', 'stopped') THEN
-        -- What has stopped its consumer is due just after this drain.
         PERFORM acemq._test_add_copy(
             row_id, c.queue, acemq._test_copy_properties(row_id, m.attempt + (outcome = 'retried')::integer),
-            present + make_interval(secs => CASE outcome WHEN 'stopped' THEN 1e-6 ELSE seconds END), acemq._test_lane(c, m));
+            present + make_interval(secs => seconds), acemq._test_lane(c, m));
         RETURN;
     END IF;
     IF c.mode = 'serve' AND ((acemq._test_read(row_id, NULL, false)).message).reply_to IS NOT NULL THEN
         PERFORM acemq._test_add_reply(row_id, NULL, NULL, reason);
     END IF;
     IF outcome <> 'skipped' THEN
-        PERFORM acemq._test_set_aside(row_id, c, m, verdict = 'park', error, code);
+        PERFORM acemq._test_set_aside(row_id, c, m, verdict = 'park', error, code, CASE WHEN holds THEN lane END);
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._test_fail IS 'internal: follows the consumer''s policy for a message whose work was rolled back';

@@ -1,0 +1,236 @@
+-- For test_drain(): held keys, as in core/receiver/held.c.  sql/common/consumer/held.sql explains
+-- their rows, which a drain keeps in the same table, so that the views and calls work on them.
+--
+-- A drain delivers only rows of the outbox.  So a held message that is due gets a copy there, its
+-- stand-in.  When the drain removes a stand-in, the held row has had its turn and is deleted too.
+-- If the row is to stay, the stand-in is withdrawn first.  None outlasts its drain.
+
+-- A stream reader and a saga wait in place instead.
+CREATE OR REPLACE FUNCTION acemq._test_keeps_rows(c acemq.consumer) RETURNS boolean
+    LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT c.ordered_by IS NOT NULL AND c.stream_offset IS NULL AND c.mode <> 'saga'
+$$;
+COMMENT ON FUNCTION acemq._test_keeps_rows IS
+    'internal: whether the retries of a consumer are held messages';
+
+CREATE OR REPLACE FUNCTION acemq._test_place(
+    c acemq.consumer, m acemq.message, OUT lane bigint, OUT lane_rule integer, OUT ordering_key text)
+    LANGUAGE plpgsql STABLE
+AS $$
+BEGIN
+    lane := hashtextextended(acemq._test_key(c.ordered_by, m), 0);
+    lane_rule := hashtext('test_drain ' || c.ordered_by);
+    IF lane IS NOT NULL THEN
+        SELECT string_agg(acemq._test_key(part, m), ', ' ORDER BY n) INTO ordering_key
+        FROM regexp_split_to_table(c.ordered_by, ', *') WITH ORDINALITY AS parts (part, n);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._test_place IS
+    'internal: the lane of a message in a drain, and its ordered_by value; null if it has none';
+
+CREATE OR REPLACE FUNCTION acemq._test_first_held(consumer uuid, lane bigint)
+    RETURNS acemq.dead_letter LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
+BEGIN
+    RETURN (SELECT d FROM acemq.dead_letter d WHERE d.consumer_id = $1 AND d.lane = $2
+            ORDER BY d.consumer_id, d.lane, d.id LIMIT 1);
+END $$;
+COMMENT ON FUNCTION acemq._test_first_held IS 'internal: the first row of a held key, or null';
+
+CREATE OR REPLACE FUNCTION acemq._test_stand_in_name(d acemq.dead_letter) RETURNS text
+    LANGUAGE sql STABLE
+AS $$
+    SELECT format('acemq.test held %s %s %s', d.consumer_id, d.lane, d.id)
+$$;
+COMMENT ON FUNCTION acemq._test_stand_in_name IS 'internal: the ordering key of a stand-in';
+
+CREATE OR REPLACE FUNCTION acemq._test_stands_for(
+    row_id bigint, OUT consumer uuid, OUT lane bigint, OUT id bigint)
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
+BEGIN
+    SELECT words[3], words[4], words[5] INTO consumer, lane, id FROM acemq._on_outbox($q$
+        SELECT string_to_array(ordering_key, ' ') FROM acemq.outbox
+        WHERE id = $1::bigint AND starts_with(ordering_key, 'acemq.test held ') IS TRUE
+        $q$, to_jsonb(row_id)) AS (words text[]);
+END $$;
+COMMENT ON FUNCTION acemq._test_stands_for IS
+    'internal: the held row of a stand-in; null for another row of the outbox';
+
+CREATE OR REPLACE FUNCTION acemq._test_withdraw(row_id bigint) RETURNS void
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
+BEGIN
+    PERFORM acemq._test_on_outbox('DELETE FROM acemq.outbox WHERE id = $1::bigint', to_jsonb(row_id));
+END $$;
+COMMENT ON FUNCTION acemq._test_withdraw IS 'internal: deletes a row of the outbox, and nothing else';
+
+CREATE OR REPLACE FUNCTION acemq._test_find_stand_in(d acemq.dead_letter) RETURNS bigint
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
+BEGIN
+    RETURN (SELECT id FROM acemq._on_outbox($q$
+        SELECT id FROM acemq.outbox
+        WHERE ordering_key = $1 #>> '{}' AND published_at IS NULL AND retired_at IS NULL
+        $q$, to_jsonb(acemq._test_stand_in_name(d))) AS (id bigint));
+END $$;
+COMMENT ON FUNCTION acemq._test_find_stand_in IS
+    'internal: the row of the outbox that waits in place of a held row, or null';
+
+-- Like the copy for a retry, it has its route and its attempt in its headers.
+CREATE OR REPLACE FUNCTION acemq._test_add_stand_in(
+    c acemq.consumer, d acemq.dead_letter, due_at timestamptz, OUT row_id bigint)
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    attempt integer;
+    route jsonb := '{}';
+BEGIN
+    SELECT id INTO row_id FROM acemq._on_outbox($q$
+        INSERT INTO acemq.outbox (message_id, exchange, routing_key, content_type, body, properties,
+                                  created_at, not_before, ordering_key)
+        VALUES ($1 ->> 0, '', $1 ->> 1, '', decode($1 ->> 2, 'hex'), decode($1 ->> 3, 'hex'),
+                ($1 ->> 4)::timestamptz, ($1 ->> 5)::timestamptz, $1 ->> 6)
+        RETURNING id
+        $q$, jsonb_build_array(coalesce(d.message_id, ''), c.queue, encode(d.body, 'hex'),
+                               encode(d.properties, 'hex'), coalesce(d.received_at, now()), due_at,
+                               acemq._test_stand_in_name(d))) AS (id bigint);
+    attempt := ((acemq._test_read(row_id, NULL, false)).message).attempt + d.attempts;
+    IF d.exchange <> '' THEN
+        route := jsonb_build_object('x-acemq-original-exchange', convert_from(d.exchange, 'UTF8'),
+                                    'x-acemq-original-routing-key', convert_from(d.routing_key, 'UTF8'));
+    END IF;
+    PERFORM acemq._test_on_outbox($q$
+        UPDATE acemq.outbox SET properties = decode($1 ->> 1, 'hex') WHERE id = ($1 ->> 0)::bigint
+        $q$, jsonb_build_array(row_id, encode(acemq._test_copy_properties(row_id, attempt, route), 'hex')));
+END $$;
+COMMENT ON FUNCTION acemq._test_add_stand_in IS 'internal: copies a held row into the outbox';
+
+-- All due rows get their stand-ins at once, or a long key would look like an endless loop.  Without a
+-- `present`, only rows without a delay are due.
+CREATE OR REPLACE FUNCTION acemq._test_release(consumer uuid, lane bigint, present timestamptz)
+    RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    c acemq.consumer;
+    d acemq.dead_letter := acemq._test_first_held(consumer, lane);
+    due_at timestamptz;
+BEGIN
+    SELECT * INTO c FROM acemq.consumer t
+    WHERE t.id = $1 AND NOT paused AND stopped IS NULL AND NOT acemq._is_endpoint(handler);
+    IF NOT FOUND OR d.id IS NULL OR acemq._test_find_stand_in(d) IS NOT NULL THEN
+        RETURN;
+    END IF;
+    FOR d IN SELECT * FROM acemq.dead_letter r WHERE r.consumer_id = $1 AND r.lane = $2 ORDER BY r.id LOOP
+        EXIT WHEN d.kind <> 'held' OR d.due_at > coalesce(present, '-infinity');
+        due_at := greatest(due_at, d.due_at);
+        PERFORM acemq._test_withdraw(id) FROM acemq._test_find_stand_in(d) id WHERE id IS NOT NULL;
+        PERFORM acemq._test_add_stand_in(c, d, due_at);
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._test_release IS
+    'internal: gives the due rows of a key their stand-ins, unless the first one has its own';
+
+-- The rows may come from another ordered_by, or from the real consumer of a database that was copied.
+CREATE OR REPLACE FUNCTION acemq._test_renew_lanes(c acemq.consumer) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    rule constant integer := (acemq._test_place(c, NULL)).lane_rule;
+    d acemq.dead_letter;
+    row_id bigint;
+    m acemq.message;
+BEGIN
+    FOR d IN SELECT * FROM acemq.dead_letter
+             WHERE consumer_id = c.id AND lane IS NOT NULL AND lane_rule <> rule
+    LOOP
+        row_id := acemq._test_add_stand_in(c, d, NULL);
+        m := (acemq._test_read(row_id, NULL, false)).message;
+        m.payload := d.payload;
+        PERFORM acemq._test_withdraw(row_id);
+        -- A row that has lost its key gets a lane of its own.
+        UPDATE acemq.dead_letter r
+        SET lane = coalesce(p.lane, d.id), lane_rule = rule, ordering_key = p.ordering_key
+        FROM acemq._test_place(c, m) p WHERE r.id = d.id;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._test_renew_lanes IS 'internal: computes the stale lanes of a consumer anew';
+
+CREATE OR REPLACE FUNCTION acemq._test_release_all(present timestamptz) RETURNS void
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    c acemq.consumer;
+BEGIN
+    IF NOT EXISTS (SELECT FROM acemq.dead_letter WHERE lane IS NOT NULL) THEN
+        RETURN;
+    END IF;
+    FOR c IN SELECT * FROM acemq.consumer WHERE stream_offset IS NULL ORDER BY name LOOP
+        PERFORM acemq._held_adopt(c), acemq._test_renew_lanes(c);
+    END LOOP;
+    PERFORM acemq._test_release(consumer_id, lane, present)
+    FROM (SELECT consumer_id, lane FROM acemq.dead_letter WHERE lane IS NOT NULL
+          GROUP BY consumer_id, lane ORDER BY min(id)) lanes;
+END $$;
+COMMENT ON FUNCTION acemq._test_release_all IS 'internal: begins a drain with the held rows that are due';
+
+-- `failures` is 1 for a message that has just failed its attempt.
+CREATE OR REPLACE FUNCTION acemq._test_append(
+    row_id bigint, c acemq.consumer, m acemq.message, failures integer, due_at timestamptz,
+    error text, code text)
+    RETURNS void LANGUAGE plpgsql
+AS $$
+DECLARE
+    d acemq.dead_letter;
+BEGIN
+    SELECT * INTO d.lane, d.lane_rule, d.ordering_key FROM acemq._test_place(c, m);
+    d.message_id := m.id;
+    d.correlation_id := m.correlation_id;
+    d.type := m.type;
+    d.headers := m.headers;
+    d.payload := m.payload;
+    d.properties := acemq._test_copy_properties(row_id, m.attempt);
+    d.body := acemq._test_body(row_id);
+    d.key := acemq._test_stored_key(row_id, c, m);
+    d.received_at := acemq._test_first_due(row_id);
+    d.attempts := failures;
+    d.due_at := due_at;
+    d.error := error;
+    d.error_code := code;
+    PERFORM acemq._held_append(c, ARRAY[d]);
+END $$;
+COMMENT ON FUNCTION acemq._test_append IS 'internal: adds a row of the outbox to the end of its key';
+
+CREATE OR REPLACE FUNCTION acemq._test_delay(
+    row_id bigint, c acemq.consumer, m acemq.message, failures integer, due_at timestamptz,
+    error text, code text)
+    RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    held constant record := acemq._test_stands_for(row_id);
+BEGIN
+    IF held.id IS NULL THEN
+        PERFORM acemq._test_append(row_id, c, m, failures, due_at, error, code);
+    ELSE
+        UPDATE acemq.dead_letter d
+        SET attempts = d.attempts + failures, due_at = _test_delay.due_at, error = _test_delay.error,
+            error_code = code
+        WHERE d.id = held.id;
+        PERFORM acemq._test_withdraw(row_id);
+    END IF;
+    PERFORM acemq._test_release(c.id, coalesce(held.lane, (acemq._test_place(c, m)).lane), NULL);
+END $$;
+COMMENT ON FUNCTION acemq._test_delay IS
+    'internal: has a message wait for another attempt, as the first of its key';
+
+CREATE OR REPLACE FUNCTION acemq._test_key_waits(c acemq.consumer, m acemq.message) RETURNS boolean
+    LANGUAGE plpgsql
+AS $$
+DECLARE
+    key constant text := (acemq._test_place(c, m)).ordering_key;
+BEGIN
+    RETURN EXISTS (SELECT FROM acemq.dead_letter
+                   WHERE consumer_id = c.id AND lane IS NOT NULL AND ordering_key = key COLLATE "C"
+                     AND (kind <> 'held' OR due_at > clock_timestamp()));
+END $$;
+COMMENT ON FUNCTION acemq._test_key_waits IS
+    'internal: whether a dead letter or a delay holds the key of a message';
