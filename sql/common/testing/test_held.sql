@@ -5,15 +5,6 @@
 -- stand-in.  When the drain removes a stand-in, the held row has had its turn and is deleted too.
 -- If the row is to stay, the stand-in is withdrawn first.  None outlasts its drain.
 
--- A stream reader and a saga wait in place instead.
-CREATE OR REPLACE FUNCTION acemq._test_keeps_rows(c acemq.consumer) RETURNS boolean
-    LANGUAGE sql IMMUTABLE
-AS $$
-    SELECT c.ordered_by IS NOT NULL AND c.stream_offset IS NULL AND c.mode <> 'saga'
-$$;
-COMMENT ON FUNCTION acemq._test_keeps_rows IS
-    'internal: whether the retries of a consumer are held messages';
-
 CREATE OR REPLACE FUNCTION acemq._test_place(
     c acemq.consumer, m acemq.message, OUT lane bigint, OUT lane_rule integer, OUT ordering_key text)
     LANGUAGE plpgsql STABLE

@@ -347,7 +347,7 @@ AS $$
 DECLARE
     c constant acemq.consumer := acemq._test_consumer(consumer);
     stands_for constant record := acemq._test_stands_for(row_id);
-    lane constant bigint := CASE WHEN acemq._test_keeps_rows(c)
+    lane constant bigint := CASE WHEN c.ordered_by IS NOT NULL
                                  THEN coalesce(stands_for.lane, (acemq._test_place(c, m)).lane) END;
     -- A person has already decided about the original of such a copy.
     is_discarded constant boolean := reason IS NOT DISTINCT FROM acemq._error_text('discarded');
