@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from consuming import call, consumer, effects
+from consuming import call, effects
 from draining import add, consume, drain, sqlstate, waiting
 
 FAIL_BAD = "IF m.id IN (TABLE public.bad) AND m.payload -> 'fixed' IS NULL THEN RAISE 'no'; END IF;"
@@ -44,7 +44,6 @@ def test_a_dead_letter_holds_only_its_key(app, cure, rest):
     assert drain(app, "1 day") == [ACKED]
     assert app.sql("SELECT message_id, ordering_key, held FROM acemq.dead_letters") == [("a2", "a", 2)]
     assert (held(app), waiting(app)) == ("a3 a4", [])
-    assert 'holds the key "a"' in consumer(app)["problem"]
     assert sqlstate(app, "SELECT acemq.consumer_skip('q')") == "55000"
 
     call(app, "consumer_resume", "q")

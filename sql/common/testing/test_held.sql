@@ -217,10 +217,10 @@ CREATE OR REPLACE FUNCTION acemq._test_key_waits(c acemq.consumer, m acemq.messa
     LANGUAGE plpgsql
 AS $$
 DECLARE
-    key constant text := (acemq._test_place(c, m)).ordering_key;
+    wanted constant text := (acemq._test_place(c, m)).ordering_key;
 BEGIN
     RETURN EXISTS (SELECT FROM acemq.dead_letter
-                   WHERE consumer_id = c.id AND lane IS NOT NULL AND ordering_key = key COLLATE "C"
+                   WHERE consumer_id = c.id AND lane IS NOT NULL AND ordering_key = wanted COLLATE "C"
                      AND (kind <> 'held' OR due_at > clock_timestamp()));
 END $$;
 COMMENT ON FUNCTION acemq._test_key_waits IS
