@@ -129,12 +129,11 @@ class History:
                    "max_attempts": 4, "retry_delay": "5 ms", "idempotency_scope": "billing",
                    **({} if self.has_idempotency_key else {"idempotency_key": "none", "idempotency_scope": None}),
                    **({"batch_size": 5} if self.site.kind == "batch" else {})}
-        consumers = ({self.name: (self.queue, ["even"]), "odd": ("orders.odd", ["odd"])} if self.is_split
-                     else {self.name: (self.queue, ["even", "odd"])})
+        consumers = ({self.name: (self.queue, "even"), "odd": ("orders.odd", "odd")} if self.is_split
+                     else {self.name: (self.queue, "#")})
         calls = ["deploy_begin('shop')", "declare_exchange('orders')"]
-        for name, (queue, routes) in consumers.items():
-            calls += [f"declare_queue('{queue}', 'quorum')",
-                      *(f"bind('{queue}', 'orders', '{route}')" for route in routes),
+        for name, (queue, route) in consumers.items():
+            calls += [f"declare_queue('{queue}', 'quorum')", f"bind('{queue}', 'orders', '{route}')",
                       f"consumer_define('{name}', '{queue}', '{HANDLER_OF[self.site.kind]}', %(options)s)"]
         self.site.sql("SET acemq.deploy_strict = off;" * (may_warn or self.is_split)
                       + "".join(f"SELECT acemq.{call};" for call in [*calls, "deploy_end()"]),
