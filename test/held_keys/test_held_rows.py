@@ -161,7 +161,8 @@ def test_a_failed_message_without_a_key_stops_the_consumer(db):
 def test_expired_messages_and_requests_of_sagas_hold_nothing(db):
     start(db, [0, 2])
     send(db, "a")
-    send(db, "a", 1, expiration="1000")
+    await_rows(db, 1)
+    send(db, "a", 1, expiration="2000")
     send(db, "b", 2, headers={"acemq-reply-to": "acemq.saga.trip"})
     send(db, "ab", 3)
     assert await_numbers(db, 1) == [4]
