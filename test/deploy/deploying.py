@@ -136,7 +136,7 @@ def assert_warns(db, file, *texts):
 
 def add_dead_letter(db, name, key):
     return db.value("SELECT acemq._dead_letter_add(id, 'dead_lettered', acemq.make_message('{}'), 'e', NULL, NULL,"
-                    " '\\x0000', 'body', %s) FROM acemq.consumer WHERE name = %s", (key, name))
+                    " '\\x0000', 'body', %s, NULL::jsonb) FROM acemq.consumer WHERE name = %s", (key, name))
 
 
 def try_out(db, statements, query="SELECT"):

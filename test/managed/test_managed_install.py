@@ -179,7 +179,8 @@ def test_moving_to_the_extension_loses_nothing(plain, cluster, vhost, relay_sett
         SELECT acemq.deploy_try_begin('shop', 7); SELECT acemq.deploy_end();
         CREATE FUNCTION handle(acemq.message) RETURNS void LANGUAGE sql AS '';
         SELECT acemq.declare_queue('work'), acemq.consumer_define('c', 'work', 'handle', '{"dead_letters": "table"}');
-        SELECT acemq._dead_letter_add(id, 'parked', acemq.make_message('1'), 'why', NULL, NULL, '\\x0000', '1')
+        SELECT acemq._dead_letter_add(id, 'parked', acemq.make_message('1'), 'why', NULL, NULL, '\\x0000', '1',
+                                      NULL, NULL::jsonb)
         FROM acemq.consumer WHERE name = 'c'""")
     kept = [f"SELECT t::text FROM acemq.{table} ORDER BY 1" for table in (
         "idempotency t", "schema_registry t", "schema_registry_seq t", "claim_check t", "state_view t",
