@@ -108,12 +108,23 @@ def test_an_event_does_not_settle_the_dead_letter_of_another(db):
 @pytest.mark.long_only
 def test_an_ordered_consumer_stops_at_it_and_a_skip_keeps_it(db):
     db.vhost.declare("q")
-    define(db, ordered_by="payload:id")
+    define(db, ordered_by="payload:id", on_error="stop")
     publish_all(db, [event("a", "order.placed"), event("a", "order.paid"), event("b", "order.shipped")])
     assert MARKED in await_consumer(db, state="stopped")["problem"]
     call(db, "consumer_skip", "q")
     await_effects(db, 2)
     assert (handled(db), dead(db)) == ([("a", "order.placed"), ("b", "order.shipped")], [("a", "order.paid")])
+
+
+@pytest.mark.long_only
+def test_it_holds_its_key_and_a_discard_keeps_the_mark_of_the_first_event(db):
+    db.vhost.declare("q")
+    define(db, ordered_by="payload:id")
+    publish_all(db, [event("a", "order.placed"), event("a", "order.paid"), event("b", "order.shipped")])
+    await_until(lambda: db.sql("SELECT FROM acemq.dead_letters WHERE held = 1 AND strpos(error, %s) > 0", (MARKED,)), WAIT)
+    assert db.value("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")
+    await_effects(db, 2)
+    assert handled(db) == [("a", "order.placed"), ("b", "order.shipped")] and key(db, "a")[1] == "type:order.placed"
 
 
 @pytest.mark.long_only
