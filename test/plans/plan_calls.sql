@@ -16,7 +16,7 @@ INSERT INTO acemq.dead_letter (id, failed_at, attempts, consumer_id, consumer, r
 VALUES (0, '2000-01-01', 1, gen_random_uuid(), 'rows', 'postgres', 'rows', 'parked', '{}', '\x0000', '1')
 -- == :holder
 :dead_letter;
-UPDATE acemq.dead_letter SET lane = 1, key = 'rows:0', consumer_id = (SELECT id FROM acemq.consumer WHERE name = 'rows') WHERE id = 0
+UPDATE acemq.dead_letter SET lane = 1, key = 'held', consumer_id = (SELECT id FROM acemq.consumer WHERE name = 'rows') WHERE id = 0
 -- == :run
 acemq.saga_start('trip', '{}', 'k')
 -- == :keep_for_a_day extension

@@ -7,6 +7,7 @@ import pytest
 import managed
 from cluster import fetch
 from consuming import await_consumer, call, publish_all
+from failures import error_of
 from held_orders import ORDERED, ROWS, await_handled, await_held, fix, send, start
 from make_dump import client
 from manual import code_blocks
@@ -41,6 +42,22 @@ def test_an_unchanged_file_deploys_without_a_warning_and_old_dead_letters_hold_n
         assert db.sql(OPTIONS) == [("created", "stop"), ("limited", "hold"), ("rows", "hold"), ("stops", "stop")]
         assert db.sql("SELECT ordering_key, held FROM acemq.dead_letters") == [(None, None)]
         assert db.sql("""SELECT ok FROM acemq.doctor() WHERE "check" = 'held keys'""") == [(True,)]
+
+
+@pytest.mark.long_only
+def test_two_files_that_share_an_ordered_consumer_still_agree(own_cluster, install):
+    def file(name, options=ORDERED):
+        return (f"SELECT acemq.deploy_begin('{name}'), acemq.consumer_define('c', 'q', 'handle', '{json.dumps(options)}');"
+                "SELECT acemq.deploy_end()")
+
+    with upgrading(own_cluster, install, "2.1.0") as (db, connection, upgrade):
+        db.sql("CREATE FUNCTION handle(jsonb) RETURNS void LANGUAGE sql AS ''")
+        db.sql(file("one") + ";" + file("other"))
+        fetch(connection, upgrade)
+        for name in "one", "other":
+            db.sql(file(name))
+        assert db.sql(OPTIONS) == [("c", "hold")]
+        assert "takes definitions" in str(error_of(db.sql, file("one", ORDERED | {"on_error": "stop"})))
 
 
 @pytest.mark.parametrize("cure", ["consumer_skip", pytest.param("consumer_resume", marks=pytest.mark.long_only)])

@@ -112,7 +112,8 @@ DECLARE
     queue text;
 BEGIN
     -- Only a warning, so that a statement can retry all other rows.
-    IF EXISTS (SELECT FROM acemq.dead_letter r WHERE r.id = $2 AND starts_with(r.headers ->> 'acemq-reply-to', 'acemq.saga.')) THEN
+    IF EXISTS (SELECT FROM acemq.dead_letter r
+               WHERE r.id = $2 AND r.kind <> 'held' AND starts_with(r.headers ->> 'acemq-reply-to', 'acemq.saga.')) THEN
         PERFORM acemq._warn(format('dead letter %s is the request of a saga, and was not sent again', id),
             detail => 'Its run has already repeated or compensated the step.',
             hint => 'Remove it with acemq.dead_letter_discard().  acemq.saga_retry() repeats a failed compensation.');

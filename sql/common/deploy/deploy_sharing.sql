@@ -20,6 +20,19 @@ END
 $$;
 COMMENT ON FUNCTION acemq._set_owner IS 'internal: gives a definition to a deploy';
 
+-- Before 3.0.0, ordered_by implied stop.  Two files that agreed then have not changed since.
+CREATE OR REPLACE FUNCTION acemq._changes_what_it_takes(before jsonb, after jsonb) RETURNS boolean
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF before @> '{"on_error": "stop"}' AND after @> '{"on_error": "hold"}' THEN
+        before := before || '{"on_error": "hold", "dead_letters": "table"}';
+    END IF;
+    RETURN acemq._differences(before, after) IS NOT NULL;
+END
+$$;
+COMMENT ON FUNCTION acemq._changes_what_it_takes IS 'internal: whether two deploys disagree about a definition';
+
 -- Two files may share an exchange or a queue for good, so taking the same declaration again is worth no notice.
 -- Only a deploy that changes what it takes can break the other one.
 CREATE OR REPLACE FUNCTION acemq._take_named(this text) RETURNS void
@@ -44,9 +57,9 @@ BEGIN
             CONTINUE;
         END IF;
         DELETE FROM acemq.deploy_claim WHERE kind = item.kind AND name = item.name AND deploy = this;
-        IF NOT FOUND OR item.kind IN ('consumer', 'saga', 'state') OR acemq._differences(item.before, after) IS NOT NULL THEN
+        IF NOT FOUND OR item.kind IN ('consumer', 'saga', 'state') OR acemq._changes_what_it_takes(item.before, after) THEN
             taken := taken || jsonb_build_object('owner', owner, 'kind', item.kind, 'name', item.name,
-                                                 'differs', acemq._differences(item.before, after) IS NOT NULL);
+                                                 'differs', acemq._changes_what_it_takes(item.before, after));
         END IF;
         INSERT INTO acemq.deploy_claim (kind, name, deploy, definition) VALUES (item.kind, item.name, owner, item.before)
         ON CONFLICT ON CONSTRAINT deploy_claim_pkey
