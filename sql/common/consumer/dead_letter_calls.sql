@@ -23,21 +23,22 @@ BEGIN
         PERFORM acemq._refuse('22004', 'id', 'must not be null',
                               'Pass an id from the view acemq.dead_letters or acemq.held_messages.');
     END IF;
-    -- The consumer is locked before its row, as a deploy does it.
-    PERFORM acemq._announce_held_change(d.consumer_id) FROM acemq.dead_letter d
-    WHERE d.id = id AND num_nonnulls(d.lane) = 1;
-    SELECT d.* INTO taken FROM acemq.dead_letter d WHERE d.id = id FOR UPDATE;
-    IF FOUND AND NOT acemq._is_operator(caller) THEN
+    -- With "lane IS NULL" the planner could take the index of the retention.
+    DELETE FROM acemq.dead_letter d WHERE d.id = id AND num_nonnulls(d.lane) = 0 RETURNING d.* INTO taken;
+    IF NOT FOUND THEN
+        -- The consumer is locked before its row, as a deploy does it.  That may give the row to a successor meanwhile.
+        PERFORM acemq._announce_held_change(d.consumer_id) FROM acemq.dead_letter d WHERE d.id = id;
+        SELECT d.* INTO taken FROM acemq.dead_letter d WHERE d.id = id AND num_nonnulls(d.lane) = 1 FOR UPDATE;
+        PERFORM acemq._announce_held_change(taken.consumer_id) WHERE FOUND;
+    END IF;
+    IF taken.id IS NOT NULL AND NOT acemq._is_operator(caller) THEN
         PERFORM acemq._dead_letter_check_role(
             caller, coalesce((SELECT c.run_as FROM acemq.consumer c WHERE c.id = taken.consumer_id), taken.run_as), id);
     END IF;
-    -- A deploy may have given the row to a successor meanwhile.
-    IF taken.lane IS NOT NULL THEN
-        PERFORM acemq._announce_held_change(taken.consumer_id);
-    END IF;
     RETURN taken;
 END $$;
-COMMENT ON FUNCTION acemq._dead_letter_take IS 'internal: locks and returns a row that the caller may handle';
+COMMENT ON FUNCTION acemq._dead_letter_take IS
+    'internal: returns a row that the caller may handle, and deletes it, or only locks it if it has a lane';
 
 -- A consumer that was renamed has a successor on the same queue.  One whose state is still kept may have lost its name to another.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_destination(caller name, d acemq.dead_letter) RETURNS text LANGUAGE plpgsql AS $$
@@ -140,7 +141,6 @@ BEGIN
     ELSIF strpos(d.error, acemq._error_text('discarded')) > 0 THEN
         PERFORM acemq._unmark_discarded(d.key);
     END IF;
-    DELETE FROM acemq.dead_letter r WHERE r.id = d.id;
     PERFORM acemq._outbox_add_copy(queue, d.message_id, acemq._retry_properties(d), d.body);
     RETURN true;
 END $$;
@@ -157,16 +157,14 @@ AS $$
 DECLARE
     d constant acemq.dead_letter := acemq._dead_letter_take(caller, id);
 BEGIN
-    IF d.id IS NULL THEN
-        RETURN false;
+    IF d.lane IS NULL THEN
+        RETURN d.id IS NOT NULL;
     END IF;
     DELETE FROM acemq.dead_letter r WHERE r.id = d.id;
-    IF d.lane IS NOT NULL THEN
-        IF d.kind = 'held' AND acemq._has_had_its_turn(d) THEN
-            RETURN false;
-        END IF;
-        PERFORM acemq._mark_discarded(d.key, d.body);
+    IF d.kind = 'held' AND acemq._has_had_its_turn(d) THEN
+        RETURN false;
     END IF;
+    PERFORM acemq._mark_discarded(d.key, d.body);
     RETURN true;
 END $$;
 COMMENT ON FUNCTION acemq._dead_letter_discard IS 'internal: dead_letter_discard() on behalf of the caller';
