@@ -390,8 +390,11 @@ end_listing(Held *held, StepClock *clock)
 
 	hash_seq_init(&scan, held->keys);
 	while ((key = hash_seq_search(&scan)) != NULL)
+	{
+		key->after = 0; /* a deploy may have brought older rows */
 		if (key->listing != held->listing)
 			fetch_by(held, key, clock->now);
+	}
 	held->is_listed = true;
 
 	/* A consumer without ordered_by adds no rows, and has none unless it has inherited them. */
@@ -420,7 +423,6 @@ list_page(Held *held, StepClock *clock)
 		HeldKey *key = hold_key(held, state->lane);
 
 		key->listing = held->listing;
-		key->after = 0;
 		take_state(held, key, state);
 		if (key->lane == UNKNOWN_LANE)
 			fetch_by(held, key, clock->now);

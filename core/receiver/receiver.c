@@ -8,7 +8,8 @@
  *		stream.c           attaching to a stream
  *		identify.c         a message's fingerprint and ordering key
  *		delivery.c         its content, in memory or in a file
- *		backlog.c          order by key, retry in place
+ *		backlog.c          order by key
+ *		held.c             the keys whose messages wait in the database, with timetable.c
  *		redelivery.c       the delivery limit: when to keep messages, and when to copy them
  *		prefetch.c         keeping the order when the prefetch is lowered
  *		move.c             when it has finished the queue that it moves from
