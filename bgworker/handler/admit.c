@@ -165,8 +165,9 @@ record_key(Admission *admission, Attempt *attempt, const char *key, bool may_wai
 	if (verdict == VERDICT_ACCEPT && attempt->consumer->has_dead_letter_table)
 	{
 		admission->consumer = attempt->consumer->name;
-		admission->new_keys =
-		    accumArrayResult(admission->new_keys, PointerGetDatum(attempt->key), false, TEXTOID, admission->memory);
+		if (admission->new_keys == NULL)
+			admission->new_keys = initArrayResult(TEXTOID, admission->memory, false);
+		(void) accumArrayResult(admission->new_keys, PointerGetDatum(attempt->key), false, TEXTOID, admission->memory);
 	}
 	attempt->verdict = verdict;
 	if (verdict == VERDICT_IN_PROGRESS)

@@ -17,6 +17,7 @@
 #include "access/tableam.h"
 #include "access/xact.h"
 #include "catalog/pg_type.h"
+#include "storage/bufmgr.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
@@ -140,18 +141,31 @@ has_row_with_key(Relation table, Datum key)
 	return found;
 }
 
+static bool
+may_have_rows(Relation table, const ArrayBuildState *keys)
+{
+	bool found = false;
+
+	/* A healthy system has no rows, and then the size is cheaper than a lookup. */
+	if (RelationGetNumberOfBlocks(table) == 0)
+		return false;
+
+	/* One statement serves a batch. */
+	if (keys->nelems > 1 && !IsolationUsesXactSnapshot())
+		return true;
+	for (int i = 0; i < keys->nelems; i++)
+		found |= has_row_with_key(table, keys->dvalues[i]);
+	return found;
+}
+
 /* Every handler's transaction comes here, and hardly ever finds a row. */
 void
 dead_letter_settle(const char *consumer, ArrayBuildState *keys)
 {
 	static SavedPlan statement = {"SELECT acemq._dead_letter_settle($1, $2)", 2, {TEXTOID, TEXTARRAYOID}};
 	Relation table = store_table_open(&dead_letter_table, AccessShareLock);
-	bool may_have_row = keys->nelems > 1 && !IsolationUsesXactSnapshot(); /* one statement serves a batch */
-	int probes = may_have_row ? 0 : keys->nelems;
 
-	for (int i = 0; i < probes; i++)
-		may_have_row |= has_row_with_key(table, keys->dvalues[i]);
-	if (may_have_row)
+	if (may_have_rows(table, keys))
 	{
 		Datum values[] = {CStringGetTextDatum(consumer), makeArrayResult(keys, CurrentMemoryContext)};
 		AsOwner save;

@@ -9,6 +9,7 @@
 #include "host/consumer_store.h"
 
 #include "consumer/consumer_table.h"
+#include "db/store_table.h"
 #include "host/held_store.h"
 #include "jobs/stream_position.h"
 #include "process/db.h"
@@ -117,6 +118,7 @@ bytes_at(uint64 row, int column)
 static void
 read_held(void *arg)
 {
+	static const StoreTable dead_letter_table = {"dead_letter", .of_superuser = true};
 	static SavedPlan select = {"SELECT * FROM acemq._held_read($1, $2::jsonb, '')", 2, {UUIDOID, TEXTOID}};
 	const HeldCall *call = arg;
 	Datum values[] = {PointerGetDatum(call->consumer), CStringGetTextDatum(call->request)};
@@ -125,7 +127,7 @@ read_held(void *arg)
 	AsOwner save;
 
 	db_commit_may_be_lost();
-	consumer_table_as_owner(&save);
+	store_table_as_owner(&dead_letter_table, AccessShareLock, &save);
 	result->count = (int) saved_plan_run(&select, values, NULL);
 	caller = MemoryContextSwitchTo(call->memory);
 	result->rows = palloc(result->count * sizeof(HeldRow));

@@ -35,7 +35,7 @@ def faults_at(label, is_plain, is_sending):
     """The names of the faults that fit a step."""
     kind = label.split(".")[0]
     faults = ["cut", "stall"]
-    if is_sending or label in ("begin", "each", "copy") or kind in BROKER_STEPS:
+    if is_sending or label in ("begin", "each", "copy", "held_write") or kind in BROKER_STEPS:
         faults += ["pause", "lock"]
     # These steps are written together with the call before them, where a signal has the same effect.
     if label != "flush" and not label.endswith(".commit"):

@@ -244,7 +244,8 @@ class Consuming(Run):
     """A consumer gets two keys, with a duplicate, a retry and a dead letter.  Its handler adds a message for each."""
 
     FIRST_STEPS = ("subscribe",)
-    STEPS = (*FIRST_STEPS, "deliver", "ack", "begin", "each", "examine", "copy", "flush", "version", "heartbeat")
+    STEPS = (*FIRST_STEPS, "deliver", "ack", "begin", "each", "examine", "copy", "held_read", "held_write", "flush",
+             "version", "heartbeat")
     PAUSE, RESUME = "SELECT acemq.consumer_pause('c')", "SELECT acemq.consumer_resume('c')"
     OPTIONS = {"concurrency": 2, "prefetch": 5, "max_attempts": 2, "retry_delay": "100 ms", "dead_letters": "table"}
 

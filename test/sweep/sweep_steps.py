@@ -21,7 +21,8 @@ from proxy import FrameReader, Proxy
 
 MAIN_CHANNEL = 1
 PRESENCE_CHANNEL = 15  # of relay_presence.c, which carries no message
-CALLS = re.compile(rb"_relay_(claim|report|heartbeat)\(|_consume_(begin|each|examine|copy|flush|version)")
+CALLS = re.compile(rb"_relay_(claim|report|heartbeat)\("
+                   rb"|_consume_(begin|each|examine|copy|held_read|held_write|flush|version)")
 WITH_CONTENT = {"basic.publish": "publish", "basic.return": "returned", "basic.deliver": "deliver"}
 
 # Like a Frame, whose `name` is that of the first frame in `data`.  `label` is None if the step gets no faults.

@@ -38,7 +38,8 @@ AS $$
 DECLARE
     marks jsonb;
 BEGIN
-    IF EXISTS (SELECT FROM acemq.dead_letter WHERE key = ANY (keys)) THEN
+    -- A healthy system has no rows, and then the size is cheaper than a lookup of each key.
+    IF pg_relation_size('acemq.dead_letter') > 0 AND EXISTS (SELECT FROM acemq.dead_letter WHERE key = ANY (keys)) THEN
         marks := acemq._key_marks(keys);
         DELETE FROM acemq.dead_letter WHERE id = ANY (ARRAY(
             SELECT d.id FROM acemq.dead_letter d, acemq.consumer c
