@@ -59,7 +59,7 @@ COMMENT ON FUNCTION acemq._dead_letter_settle IS 'internal: deletes the dead let
 -- the `lane_rule`, the time `received`, and the `id` of the held message that it replaces, if there is one.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_add(
     consumer uuid, kind text, m acemq.message, error text, error_code text, error_context text, properties bytea, body bytea,
-    key text = NULL, place jsonb = NULL)
+    key text, place jsonb)
 RETURNS boolean
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$

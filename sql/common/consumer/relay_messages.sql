@@ -84,12 +84,12 @@ END $$;
 COMMENT ON FUNCTION acemq._leave_expired_key IS
     'internal: makes a call that cannot see a new dead letter with its key fail';
 
--- `kind` is retry, dead_lettered, parked or reply.  The arguments from `m` on are for the table of
--- dead letters.
+-- `kind` is retry, dead_lettered, parked or reply.  The arguments from `place` on are for the table
+-- of dead letters.
 CREATE OR REPLACE FUNCTION acemq._consume_copy(
     id uuid, kind text, message_id text, properties bytea, body bytea, delay_us bigint, reply_to text,
-    m acemq.message = NULL, payload bytea = NULL, error text = NULL, error_code text = NULL,
-    error_context text = NULL, key text = NULL, place text = NULL)
+    place text = NULL, m acemq.message = NULL, payload bytea = NULL, error text = NULL,
+    error_code text = NULL, error_context text = NULL, key text = NULL)
 RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
