@@ -96,6 +96,7 @@ AS $$
         '_state_trigger_changes(text, jsonb)',
         '_test_mark_key(text, text)',
         '_test_record_key(text)',
+        '_test_set_aside(bigint, acemq.consumer, acemq.message, boolean, text, text)',
         '_topology_definitions()'
     ]), to_regclass('acemq.settings') IS NULL
     UNION ALL

@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from checks import await_until
 from key_history import History
 from key_site import Site
 
@@ -57,7 +58,8 @@ def test_faults_and_deploys(new_site, kind, seed, long_run):
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.sampled
 def test_behind_a_pooler(new_site, kind, seed):
-    live(new_site(kind, pooled=True), f"pooled {kind} {seed}", ["kill", "cut_connections", "cut_connections", "failover", "rename", *CALM])
+    steps = ["kill", "cut_connections", "cut_connections", "failover", "rename", *CALM]
+    live(new_site(kind, pooled=True), f"pooled {kind} {seed}", steps)
 
 
 @pytest.mark.long_only
@@ -86,7 +88,9 @@ def test_a_history_notices_damage(new_site, damage, finding):
     history.publish([history.new_message(1, plan) for plan in ("good", "bug", "good", "good")])
     history.rest()
     history.site.sql(damage)
+    history.publish(["m0"])
+    history.cure(*history.dead_letters()[0][:2])
     history.wait = 10
     with pytest.raises(AssertionError, match=finding):
-        history.publish(["m0"])
-        history.finish()
+        history.rest()
+        await_until(lambda: not history.observe(), 10)  # the copy may come after all others

@@ -57,17 +57,17 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._test_withdraw IS 'internal: deletes a row of the outbox, and nothing else';
 
-CREATE OR REPLACE FUNCTION acemq._test_find_stand_in(d acemq.dead_letter) RETURNS bigint
+CREATE OR REPLACE FUNCTION acemq._test_has_stand_in(d acemq.dead_letter) RETURNS boolean
     LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
-    RETURN (SELECT id FROM acemq._on_outbox($q$
+    RETURN EXISTS (SELECT FROM acemq._on_outbox($q$
         SELECT id FROM acemq.outbox
-        WHERE ordering_key = $1 #>> '{}' AND published_at IS NULL AND retired_at IS NULL
+        WHERE ordering_key = $1 #>> '{}' AND published_at IS NULL AND retired_at IS NULL LIMIT 1
         $q$, to_jsonb(acemq._test_stand_in_name(d))) AS (id bigint));
 END $$;
-COMMENT ON FUNCTION acemq._test_find_stand_in IS
-    'internal: the row of the outbox that waits in place of a held row, or null';
+COMMENT ON FUNCTION acemq._test_has_stand_in IS
+    'internal: whether a row of the outbox waits in place of a held row';
 
 -- Like the copy for a retry, it has its route and its attempt in its headers.
 CREATE OR REPLACE FUNCTION acemq._test_add_stand_in(
@@ -98,8 +98,16 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._test_add_stand_in IS 'internal: copies a held row into the outbox';
 
--- All due rows get their stand-ins at once, or a long key would look like an endless loop.  Without a
--- `present`, only rows without a delay are due.
+CREATE OR REPLACE FUNCTION acemq._test_is_due(d acemq.dead_letter, present timestamptz)
+    RETURNS boolean LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT d.kind = 'held' AND (d.due_at IS NULL OR d.due_at <= present) IS TRUE
+$$;
+COMMENT ON FUNCTION acemq._test_is_due IS
+    'internal: whether a row is a held message that is due; without a time, one that has no delay';
+
+-- All due rows get their stand-ins at once, or a long key would look like an endless loop.  Those that
+-- still have one from before the first row's failure get a new one, behind that row's.
 CREATE OR REPLACE FUNCTION acemq._test_release(consumer uuid, lane bigint, present timestamptz)
     RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
 AS $$
@@ -110,13 +118,16 @@ DECLARE
 BEGIN
     SELECT * INTO c FROM acemq.consumer t
     WHERE t.id = $1 AND NOT paused AND stopped IS NULL AND NOT acemq._is_endpoint(handler);
-    IF NOT FOUND OR d.id IS NULL OR acemq._test_find_stand_in(d) IS NOT NULL THEN
+    IF NOT FOUND OR d.id IS NULL OR NOT acemq._test_is_due(d, present) OR acemq._test_has_stand_in(d) THEN
         RETURN;
     END IF;
+    PERFORM acemq._test_on_outbox($q$
+        DELETE FROM acemq.outbox
+        WHERE starts_with(ordering_key, $1 #>> '{}') AND published_at IS NULL AND retired_at IS NULL
+        $q$, to_jsonb(rtrim(acemq._test_stand_in_name(d), '0123456789')));
     FOR d IN SELECT * FROM acemq.dead_letter r WHERE r.consumer_id = $1 AND r.lane = $2 ORDER BY r.id LOOP
-        EXIT WHEN d.kind <> 'held' OR d.due_at > coalesce(present, '-infinity');
+        EXIT WHEN NOT acemq._test_is_due(d, present);
         due_at := greatest(due_at, d.due_at);
-        PERFORM acemq._test_withdraw(id) FROM acemq._test_find_stand_in(d) id WHERE id IS NOT NULL;
         PERFORM acemq._test_add_stand_in(c, d, due_at);
     END LOOP;
 END $$;
