@@ -7,8 +7,11 @@
 #include <stdlib.h>
 
 #include "check.h"
+#include "utils/memutils.h"
 
 #define KEYS 500
+
+MemoryContext TopMemoryContext;
 
 /* With few `times` many entries are equal.  It fills for the first half of the steps, and then empties. */
 static void
@@ -49,6 +52,7 @@ test_order(int times)
 int
 main(void)
 {
+	TopMemoryContext = AllocSetContextCreate(NULL, "top", ALLOCSET_DEFAULT_SIZES);
 	srandom(1);
 	RUN(test_order(3));
 	RUN(test_order(1000000));

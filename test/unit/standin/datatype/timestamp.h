@@ -8,6 +8,7 @@
 
 typedef int64 TimestampTz;
 
+#define DT_NOEND             INT64_MAX
 #define UNIX_EPOCH_JDATE     2440588
 #define POSTGRES_EPOCH_JDATE 2451545
 #define SECS_PER_DAY         86400

@@ -9,6 +9,9 @@
 #define ALLOCSET_DEFAULT_SIZES 0
 #define ALLOCSET_SMALL_SIZES   0
 
+/* A test that needs it defines and creates it. */
+extern MemoryContext TopMemoryContext;
+
 extern MemoryContext AllocSetContextCreate(MemoryContext parent, const char *name, int sizes);
 extern void MemoryContextRegisterResetCallback(MemoryContext context, MemoryContextCallback *callback);
 extern void MemoryContextReset(MemoryContext context);
