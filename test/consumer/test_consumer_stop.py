@@ -47,7 +47,7 @@ def test_no_later_message_of_its_key_takes_effect_first(db):
     define(db, **options)
     await_stop(db, 2, 'exhausted 2 attempts: a "bug"', in_flight=0)
     await_finding(db, "consumers", '"m2"')
-    eventually(lambda: db.vhost.count("q") == 4)
+    eventually(lambda: db.vhost.count("q") + db.value("SELECT count(*) FROM acemq.held_messages") == 4)
 
     db.restart_worker(WAIT)
     db.sql("DELETE FROM bad")

@@ -8,7 +8,7 @@ import psycopg2
 import managed
 from checks import await_until
 from cluster import Cluster, fetch
-from consuming import WAIT
+from consuming import WAIT, await_consumer, publish
 
 # PL/pgSQL that waits while the gate is closed.
 AT_GATE = "PERFORM pg_advisory_xact_lock_shared(1);"
@@ -32,13 +32,20 @@ def await_at_gate(db, count=1):
     return eventually(lambda: len(rows := db.sql(query)) == count and [pid for (pid,) in rows], f"{count} at the gate")
 
 
-def stuck_if(db, condition):
-    """PL/pgSQL that keeps a message unacknowledged, at no cost in attempts: it waits for a lock in vain.
+@contextlib.contextmanager
+def key_unacknowledged(db, **properties):
+    """Meanwhile the deliveries with the ordering key of such a message stay unacknowledged, and take no process.
 
-    Give the consumer a short timeout.  After each one the other messages pass, and after 20 this one fails.
+    A dead letter holds their key, and a trigger keeps them from becoming rows.
     """
-    db.sql("SELECT pg_advisory_lock(2)")
-    return f"IF {condition} THEN PERFORM pg_advisory_xact_lock(2); END IF;"
+    publish(db, b"{", content_type="application/json", **properties)
+    eventually(lambda: db.sql("SELECT FROM acemq.dead_letters WHERE ordering_key IS NOT NULL"))
+    db.sql("""CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'not now'; END $$;
+              CREATE TRIGGER refuse BEFORE INSERT ON acemq.dead_letter
+              FOR EACH ROW WHEN (NEW.kind = 'held') EXECUTE FUNCTION refuse()""")
+    await_consumer(db, in_flight=0, parked=1)
+    yield
+    eventually(lambda: db.sql("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters"))
 
 
 def handlers(db):

@@ -10,7 +10,7 @@ import pytest
 from cluster import Cluster, Database
 from consuming import assert_clean, await_consumer, call, consume, consumer, publish_numbers
 from proxy import Proxy
-from receiving import await_numbers, eventually, kill_worker, numbers, own_server, stuck_if
+from receiving import await_numbers, eventually, key_unacknowledged, kill_worker, numbers, own_server
 
 
 @pytest.mark.both_installs
@@ -77,11 +77,12 @@ def test_a_silent_broker_does_not_hold_up_a_stop_with_running_handlers(broker):
 
 @pytest.mark.long_only
 def test_a_cumulative_acknowledgement_stops_at_an_unfinished_message(db):
-    consume(db, stuck_if(db, "m.id = 'm5' AND NOT m.redelivered"), ordered_by="id", idempotency_key="none",
-            timeout="1 s")
-    publish_numbers(db, range(1, 51))
-    await_consumer(db, acked=49, in_flight=1)
-    kill_worker(db)
+    consume(db, ordered_by="id", idempotency_key="none")
+    with key_unacknowledged(db, message_id="m5"):
+        publish_numbers(db, range(1, 51))
+        await_consumer(db, acked=49, in_flight=1)
+        kill_worker(db)
+        eventually(lambda: consumer(db)["in_flight"] == 1)
     assert await_numbers(db, 50) == [1, 2, 3, 4, *range(6, 51), 5]
     assert_clean(db)
 

@@ -6,7 +6,7 @@ import pytest
 
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, calls, consume, consumer, effects,
                        handler, publish, publish_all, publish_numbers)
-from receiving import AT_GATE, await_at_gate, closed_gate, eventually, stuck_if
+from receiving import AT_GATE, await_at_gate, closed_gate, eventually, key_unacknowledged
 
 EXPIRED = "could not be handled: it has expired"
 
@@ -117,15 +117,14 @@ def test_pauses_cost_no_property_and_keep_within_the_delivery_limit(db, name, va
 
 @pytest.mark.long_only
 def test_a_redelivery_does_not_renew_the_expiration(db):
-    db.vhost.declare("q")
-    publish(db, {}, message_id="first")
-    consume(db, stuck_if(db, "m.id = 'first'"), declare=False, on_error="dead_letter", ordered_by="routing_key",
-            timeout="1 s")
-    publish(db, {}, message_id="late", expiration="6000")
-    await_consumer(db, in_flight=2)
-    seen = time.monotonic()
-    call(db, "consumer_pause", "q")
-    await_consumer(db, state="paused")
+    consume(db, ordered_by="routing_key")
+    with key_unacknowledged(db):
+        publish(db, {}, message_id="first")
+        publish(db, {}, message_id="late", expiration="6000")
+        await_consumer(db, in_flight=2)
+        seen = time.monotonic()
+        call(db, "consumer_pause", "q")
+        await_consumer(db, state="paused")
     outlast(2, seen)
     with closed_gate(db):
         handler(db, AT_GATE, name="handle_q")

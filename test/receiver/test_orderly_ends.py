@@ -5,12 +5,12 @@ import threading
 
 import pytest
 
-from consuming import assert_clean, await_consumer, call, calls, consume, handler, publish_numbers
+from consuming import assert_clean, await_consumer, call, consume, handler, publish_numbers
 from preload import preempted_database
-from receiving import AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, numbers, prefetches, stuck_if
+from receiving import (AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, key_unacknowledged, numbers,
+                       prefetches)
 
 FAIL_BAD = "ASSERT m.id NOT IN (TABLE public.bad);"
-FIRST_AT_FIRST = "m.id = 'm0' AND NOT m.redelivered"
 STOPS = {"ordered_by": "routing_key", "on_error": "stop", "idempotency_key": "none"}
 
 
@@ -37,7 +37,8 @@ def restart(db):
 def reload_settings(db):
     db.cluster.configure(**{"acemq.heartbeat": "17s"})
     try:
-        await_numbers(db, 200)
+        eventually(lambda: "{timeout,17}" in db.vhost.broker.eval(
+            "[catch rabbit_networking:connection_info(C, [timeout]) || C <- rabbit_networking:local_connections()]"))
     finally:
         db.cluster.configure(**{"acemq.heartbeat": None})
 
@@ -48,20 +49,20 @@ def reload_settings(db):
     pytest.param(reload_settings,
                  marks=[pytest.mark.long_only, pytest.mark.extension_only("only the worker reloads")])])
 def test_a_slow_queue_gets_every_acknowledgement(db, broker, end):
-    """The first message waits for a lock, so the others are acknowledged one by one."""
+    """The first message stays unacknowledged, so the others are acknowledged one by one."""
     db.vhost.declare("q", x_queue_type="quorum")
-    consume(db, AT_GATE + stuck_if(db, FIRST_AT_FIRST), declare=False, ordered_by="id", prefetch=200,
-            idempotency_key="none", timeout="1 s")
+    consume(db, AT_GATE, declare=False, ordered_by="id", prefetch=200, idempotency_key="none")
     suspension = broker.suspended_queue(db.vhost, "q")
-    with closed_gate(db):
-        publish_numbers(db, range(200))
-        await_consumer(db, in_flight=200)
-        suspension.__enter__()
-    await_numbers(db, 199)
-    recovery = threading.Timer(1, suspension.__exit__, (None, None, None))
-    recovery.start()
-    end(db)
-    recovery.join()
+    with key_unacknowledged(db, message_id="m0"):
+        with closed_gate(db):
+            publish_numbers(db, range(200))
+            await_consumer(db, in_flight=200)
+            suspension.__enter__()
+        await_numbers(db, 199)
+        recovery = threading.Timer(1, suspension.__exit__, (None, None, None))
+        recovery.start()
+        end(db)
+        recovery.join()
 
     eventually(lambda: 0 in numbers(db))
     publish_numbers(db, [200])
@@ -96,9 +97,8 @@ def stalled_log(broker):
 def test_a_stalled_log_gets_every_acknowledgement(db, broker, end, prefetch, ready):
     count = prefetch + ready
     db.vhost.declare("q", x_queue_type="quorum")
-    consume(db, AT_GATE + stuck_if(db, FIRST_AT_FIRST), declare=False, ordered_by="id", prefetch=prefetch,
-            idempotency_key="none", timeout="1 s")
-    with contextlib.ExitStack() as stall:
+    consume(db, AT_GATE, declare=False, ordered_by="id", prefetch=prefetch, idempotency_key="none")
+    with key_unacknowledged(db, message_id="m0"), contextlib.ExitStack() as stall:
         with closed_gate(db):
             publish_numbers(db, range(count))
             await_consumer(db, in_flight=prefetch)
@@ -156,17 +156,19 @@ def test_a_lower_prefetch_applies_before_the_backlog_ends(db, queue_type, taken,
     The gate makes the handler slow.  A quick one can keep the larger prefetch until it falls behind.
     """
     db.vhost.declare("q", x_queue_type=queue_type)
-    consume(db, stuck_if(db, f"(m.payload ->> 'n')::int >= {handled_first} OR {FIRST_AT_FIRST}") + AT_GATE,
-            declare=False, on_error="dead_letter", ordered_by="routing_key", timeout="2 s")
-    publish_numbers(db, range(500))
-    await_consumer(db, in_flight=100)
-    eventually(lambda: calls(db) > 0)
+    consume(db, f"{AT_GATE} PERFORM pg_advisory_xact_lock(2) WHERE m.id = 'm{handled_first}';", declare=False,
+            ordered_by="routing_key", timeout="10 min")
+    db.sql("SELECT pg_advisory_lock(2)")
     with closed_gate(db):
-        call(db, "consumer_alter", "q", prefetch=5)
+        with key_unacknowledged(db):
+            publish_numbers(db, range(500))
+            await_consumer(db, in_flight=100)
+            call(db, "consumer_alter", "q", prefetch=5)
         await_at_gate(db)
         await_consumer(db, in_flight=taken)
     await_consumer(db, acked=handled_first, in_flight=5)
     assert numbers(db) == list(range(handled_first))
+    db.sql("SELECT pg_advisory_unlock(2)")
 
 
 @pytest.mark.long_only
