@@ -11,7 +11,8 @@ pytestmark = pytest.mark.both_installs
 CHECKED = """SELECT acemq.outbox_add('', 'q', acemq.claim_check_encode('{"order": 1}', 0), message_id => %s,
                                      content_type => 'application/json')"""
 AGE_EVERYTHING = r"""
-INSERT INTO acemq.dead_letter (attempts, consumer_id, consumer, run_as, queue, kind, message_id, key, headers, properties, body)
+INSERT INTO acemq.dead_letter (attempts, consumer_id, consumer, run_as, queue, kind, message_id, key,
+                               headers, properties, body)
 VALUES (1, gen_random_uuid(), 'q', 'postgres', 'q', 'parked', 'old', 'other:old', '{}', '\x0000', '');
 SELECT acemq.claim_check_put('unused'), acemq.idempotency_confirm(key) FROM unnest('{other:old, other:2a}'::text[]) key;
 UPDATE acemq.dead_letter SET key = 'other:2a' WHERE message_id = '2a';
@@ -34,7 +35,8 @@ def test_what_a_held_key_needs_outlasts_every_retention(db):
     db.configure(dead_letter_retention="1d", claim_check_retention="1d")
 
     def left():
-        return [db.value(f"SELECT count(*) FROM acemq.{table}") for table in ("dead_letter", "claim_check", "idempotency")]
+        return [db.value(f"SELECT count(*) FROM acemq.{table}")
+                for table in ("dead_letter", "claim_check", "idempotency")]
 
     await_until(lambda: left() == [3, 2, 1], WAIT, left, 0.1)
     db.sql("UPDATE acemq.idempotency SET expires_at = now() - interval '1 day'")

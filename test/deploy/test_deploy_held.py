@@ -28,8 +28,8 @@ def owners(db):
 def test_moves_renames_and_their_rollbacks_are_quiet(db):
     hold(db)
     waiting = "1b"
-    for file, name, message in [(service("b", **SCOPE), "billing", "1c"), (service("b", "invoices", **SCOPE), "invoices", "1d"),
-                                (FIRST, "billing", "1e")]:
+    for file, name, message in [(service("b", **SCOPE), "billing", "1c"),
+                                (service("b", "invoices", **SCOPE), "invoices", "1d"), (FIRST, "billing", "1e")]:
         assert warnings_of(db, STRICT + script(*file)) == []
         call(db, "topology_wait", "60 s")
         await_moved(db, name)
@@ -110,7 +110,8 @@ def test_definitions_keeps_each_way_to_end_the_attempts(new_db):
     db = new_db()
     variants = [{}, {"on_error": "stop"}, {"dead_letters": "queue"}, {"on_error": "stop", "dead_letters": "table"},
                 {"stop_after": 3}, {"on_error": "dead_letter"}]
-    deploy(db, *(step for n, options in enumerate(variants) for step in service(f"q{n}", f"c{n}", [f"k{n}"], **ORDERED, **options)))
+    deploy(db, *(step for n, options in enumerate(variants)
+                 for step in service(f"q{n}", f"c{n}", [f"k{n}"], **ORDERED, **options)))
     stored = "SELECT name, on_error, dead_letters, stop_after FROM acemq.consumers ORDER BY 1"
     before = db.sql(stored)
     db.sql("\n".join(line for (line,) in db.sql("SELECT acemq.definitions()")))

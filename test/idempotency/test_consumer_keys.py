@@ -121,7 +121,7 @@ def test_it_holds_its_key_and_a_discard_keeps_the_mark_of_the_first_event(db):
     db.vhost.declare("q")
     define(db, ordered_by="payload:id")
     publish_all(db, [event("a", "order.placed"), event("a", "order.paid"), event("b", "order.shipped")])
-    await_until(lambda: db.sql("SELECT FROM acemq.dead_letters WHERE held = 1 AND strpos(error, %s) > 0", (MARKED,)), WAIT)
+    await_until(lambda: db.sql("SELECT FROM acemq.dead_letters WHERE held = 1 AND error ~ %s", (MARKED,)), WAIT)
     assert db.value("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")
     await_effects(db, 2)
     assert handled(db) == [("a", "order.placed"), ("b", "order.shipped")] and key(db, "a")[1] == "type:order.placed"

@@ -30,7 +30,8 @@ def start(db: Database, *declined: str, code: str = CODE, returns: str = "void",
 
 
 def send(db: Database, messages: str, queue: str = "q", exchange: str = "") -> None:
-    publish_all(db, [({"order": int(name[:-1])}, {"message_id": name, "correlation_id": f"of {name}", "delivery_mode": 2})
+    publish_all(db, [({"order": int(name[:-1])},
+                      {"message_id": name, "correlation_id": f"of {name}", "delivery_mode": 2})
                      for name in messages.split()], queue, exchange)
 
 
@@ -41,7 +42,7 @@ def await_held(db: Database, dead: str, held: str) -> None:
                 for view in ("dead_letters", "held_messages")]
 
     await_until(lambda: found() == [sorted(dead.split()), sorted(held.split())], WAIT,
-                lambda: f"{dead} and {held} in {found()}; {db.sql('SELECT name, state, problem FROM acemq.consumers')}", 0.05)
+                lambda: f"{dead} and {held} in {found()}; {db.sql('SELECT problem FROM acemq.consumers')}", 0.05)
 
 
 def await_handled(db: Database, messages: str) -> None:

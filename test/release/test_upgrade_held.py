@@ -31,7 +31,8 @@ def test_an_unchanged_file_deploys_without_a_warning_and_old_dead_letters_hold_n
     with upgrading(own_cluster, install, "2.1.0") as (db, connection, upgrade):
         db.sql("CREATE FUNCTION handle(jsonb) RETURNS void LANGUAGE sql AS ''")
         db.sql("SET LOCAL acemq.deploy_strict = off;" + FILE)
-        db.sql(r"""SELECT acemq._dead_letter_add(id, 'dead_lettered', acemq.make_message('1'), 'why', NULL, NULL, '\x0000', '1')
+        db.sql(r"""SELECT acemq._dead_letter_add(id, 'dead_lettered', acemq.make_message('1'), 'why', NULL, NULL,
+                                                 '\x0000', '1')
                    FROM acemq.consumer WHERE name = 'rows'""")
         fetch(connection, upgrade)
         assert {on_error for _, on_error in db.sql(OPTIONS)} == {"stop"}
@@ -47,7 +48,8 @@ def test_an_unchanged_file_deploys_without_a_warning_and_old_dead_letters_hold_n
 @pytest.mark.long_only
 def test_two_files_that_share_an_ordered_consumer_still_agree(own_cluster, install):
     def file(name, options=ORDERED):
-        return (f"SELECT acemq.deploy_begin('{name}'), acemq.consumer_define('c', 'q', 'handle', '{json.dumps(options)}');"
+        return (f"SELECT acemq.deploy_begin('{name}');"
+                f"SELECT acemq.consumer_define('c', 'q', 'handle', '{json.dumps(options)}');"
                 "SELECT acemq.deploy_end()")
 
     with upgrading(own_cluster, install, "2.1.0") as (db, connection, upgrade):
