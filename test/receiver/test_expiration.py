@@ -11,7 +11,6 @@ from receiving import AT_GATE, await_at_gate, closed_gate, eventually, key_unack
 EXPIRED = "could not be handled: it has expired"
 
 
-
 def outlast(seconds, since):
     """Expiry is a matter of time, so there is no condition to wait for."""
     time.sleep(max(since + seconds + 0.2 - time.monotonic(), 0))

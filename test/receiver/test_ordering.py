@@ -101,7 +101,8 @@ def test_which_definitions_hold_by_default(db):
 
     function, responder = handler(db), handler(db, "RETURN '1';", "answer", "jsonb")
     assert on_error("consumer_define", "q", function, '{"ordered_by": "id"}') == "hold"
-    assert on_error("consumer_define", "q", function, '{"ordered_by": "id", "on_error": "dead_letter"}') == "dead_letter"
+    with_gaps = '{"ordered_by": "id", "on_error": "dead_letter"}'
+    assert on_error("consumer_define", "q", function, with_gaps) == "dead_letter"
     assert on_error("consumer_alter", max_attempts=2) == "dead_letter"
     assert on_error("consumer_define", "q", responder, '{"ordered_by": "id", "mode": "serve"}') is None
     assert on_error("consumer_define", "q", function) is None
