@@ -1,6 +1,7 @@
 """What acemq-relay and the doctor say when its processes are set up wrongly, and when they are not."""
 
 import contextlib
+import glob
 import os
 import re
 
@@ -135,8 +136,7 @@ def test_the_help_names_every_variable_that_is_read(plain, vhost):
     """Those that it does not name would count as misspelt."""
     folder = os.path.join(os.path.dirname(__file__), "../../managed")
     read = set()
-    for name in os.listdir(folder):
-        if name.endswith(".c"):
-            with open(os.path.join(folder, name), encoding="utf-8") as source:
-                read.update(re.findall(r'env\w*\("(ACEMQ_\w+)"', source.read()))
+    for name in glob.glob("**/*.c", root_dir=folder, recursive=True):
+        with open(os.path.join(folder, name), encoding="utf-8") as source:
+            read.update(re.findall(r'env\w*\("(ACEMQ_\w+)"', source.read()))
     assert read == set(re.findall(r"ACEMQ_\w+", Relay(plain, vhost).call("--help").stdout))

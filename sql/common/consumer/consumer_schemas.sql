@@ -164,7 +164,7 @@ BEGIN
     IF acemq._is_reply(subject, facts) OR acemq._is_step_result(facts) THEN
         RETURN NULL;
     END IF;
-    oldest_reader := substring(facts ->> 'acemq-oldest-reader' FROM '^[0-9]{1,18}$');
+    oldest_reader := substring(facts ->> 'acemq-oldest-reader' FROM '^[0-9]{1,18}$')::bigint;
     refusal := acemq._guard_refusal(subject, version, oldest_reader, facts);
     IF refusal.message IS NOT NULL THEN
         RETURN refusal;

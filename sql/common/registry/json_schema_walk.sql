@@ -118,15 +118,15 @@ BEGIN
             visit.breaches := jsonb_build_object(visit.numbers[1], breach);
         END LOOP;
 
-        IF top = 1 THEN
-            RETURN visit.breaches ->> task.number::text;
-        ELSIF visit.breaches IS NOT NULL THEN
+        EXIT WHEN top = 1;
+        IF visit.breaches IS NOT NULL THEN
             answer_count := answer_count + 1;
             answer_names[answer_count] := visit.name;
             answer_breaches[answer_count] := visit.breaches;
         END IF;
         top := top - 1;
     END LOOP;
+    RETURN visit.breaches ->> task.number::text;
 END $$;
 COMMENT ON FUNCTION acemq._json_walk IS
     'internal: the place and the keyword at which a value breaks a node; null if it fits';
