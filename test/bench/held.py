@@ -68,7 +68,8 @@ def one_key(stage, database, count):
     last_id = "SELECT last_value FROM acemq.dead_letter_id_seq"
     before = database.value(last_id)
     with stage.backlogs({"one": count + 1}), receiver(stage, database) as pid, MemoryWatch(database, pid) as memory:
-        database.sql("""SELECT acemq.consumer_define('bench', 'one', 'fail_at_first', '{"ordered_by": "routing_key"}')""")
+        database.sql("SELECT acemq.consumer_define('bench', 'one', 'fail_at_first', %s)",
+                     ('{"ordered_by": "routing_key"}',))
         await_count(database, last_id, before + count + 1, timeout=600 + count / 200)
         appending = rate(database, "SELECT failed_at FROM acemq.dead_letter WHERE kind = 'held'")
         database.sql("SELECT acemq.consumer_resume('bench')")

@@ -199,7 +199,8 @@ class History:
         differences = {name: {"missing": sorted(expected - found), "extra": sorted(found - expected)}
                        for name, found, expected in zip(("done", "holders", "waiting"), self.observe(),
                                                         self.model.at_rest())}
-        consumers = self.site.sql("SELECT name, state, problem, last_error, in_flight, moving_from FROM acemq.consumers")
+        consumers = self.site.sql("SELECT name, state, problem, last_error, in_flight, moving_from"
+                                  " FROM acemq.consumers")
         rows = self.site.sql("SELECT id, consumer, kind, message_id, ordering_key, attempts, error"
                              " FROM acemq.dead_letter ORDER BY id LIMIT 30")
         return f"after {self.taken}: {differences}\n{consumers}\n{rows}"

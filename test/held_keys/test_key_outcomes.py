@@ -18,7 +18,8 @@ SHOP = """
     DECLARE
         condition constant text := (
             SELECT t.condition FROM public.trouble t
-            WHERE consumer = m.queue AND (id IS NULL OR id = m.payload['order']::int AND m.payload ->> 'step' = 'charged'));
+            WHERE consumer = m.queue
+              AND (id IS NULL OR id = m.payload['order']::int AND m.payload ->> 'step' = 'charged'));
     BEGIN
         IF condition = 'declined' THEN
             RAISE 'the card was declined';
@@ -43,7 +44,8 @@ def open_shop(db, *names, **options):
 
 
 def send(db, count):
-    db.sql("""SELECT count(acemq.outbox_add('shop', '', jsonb_build_object('order', n, 'step', step), ordering_key => 'k'))
+    db.sql("""SELECT count(acemq.outbox_add('shop', '', jsonb_build_object('order', n, 'step', step),
+                                            ordering_key => 'k'))
               FROM (SELECT * FROM string_to_table(%s, ' ') WITH ORDINALITY s (step, place), generate_series(1, %s) n
                     ORDER BY place, n) messages""", (STEPS, count))
     await_empty_outbox(db)

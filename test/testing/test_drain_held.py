@@ -118,7 +118,8 @@ def test_an_endpoint_gets_no_request_for_a_held_key(app):
 @pytest.mark.long_only
 def test_a_long_key_is_no_endless_loop(app):
     start(app, "a0", "a0")
-    app.sql("""SELECT acemq.outbox_add('', 'q', '{"k": "a"}', message_id => 'a' || n) FROM generate_series(1, 2100) n""")
+    app.sql("""SELECT acemq.outbox_add('', 'q', '{"k": "a"}', message_id => 'a' || n)
+               FROM generate_series(1, 2100) n""")
     drain(app)
     app.sql("DELETE FROM bad; SELECT acemq.consumer_resume('q')")
     drain(app)

@@ -143,8 +143,10 @@ def test_a_drain_has_the_effects_of_a_broker(db, cluster, seed):
 HELD = """
     SELECT (SELECT jsonb_object_agg(key, effects) FROM (
                 SELECT effect -> 9 ->> 'k' AS key, jsonb_agg(effect ORDER BY n) AS effects FROM seen GROUP BY 1) keys),
-           ARRAY(SELECT (message_id, kind, ordering_key, held, attempts, error)::text FROM acemq.dead_letters ORDER BY 1),
-           ARRAY(SELECT (message_id, attempts, due_at IS NULL)::text FROM acemq.held_messages ORDER BY ordering_key, id)"""
+           ARRAY(SELECT (message_id, kind, ordering_key, held, attempts, error)::text
+                 FROM acemq.dead_letters ORDER BY 1),
+           ARRAY(SELECT (message_id, attempts, due_at IS NULL)::text
+                 FROM acemq.held_messages ORDER BY ordering_key, id)"""
 CURES = ["""dead_letter_retry(id, payload || '{"plan": ["retry", "accept"]}')""", "dead_letter_discard(id)",
          "dead_letter_retry(id)", "dead_letter_retry(id, payload - 'plan')"]
 
@@ -168,11 +170,11 @@ def test_a_drain_holds_the_keys_that_a_consumer_holds(db, cluster, seed):
             new = {f"m{len(sent) + n}": json.dumps({"k": rng.randrange(4), "plan": rng.choices(
                 ["accept", "raise", "retry", "reject", "park"], [10, 3, 3, 1, 1], k=2)}) for n in range(15)}
             sent |= new
-            holders = extension.sql("SELECT message_id FROM acemq.dead_letters WHERE ordering_key IS NOT NULL ORDER BY 1")
+            holders = extension.sql("SELECT message_id FROM acemq.dead_letters WHERE held >= 0 ORDER BY 1")
             cures = "".join(f"SELECT acemq.{rng.choice(CURES)} FROM acemq.dead_letters WHERE message_id = '{holder}';"
                             for (holder,) in holders)
-            sends = "".join(f"SELECT acemq.outbox_add('e', 'k', '{sent[id]}', message_id => '{id}', ordering_key => 'k');"
-                            for id in [*copies, *new])
+            sends = "".join(f"SELECT acemq.outbox_add('e', 'k', '{sent[id]}', message_id => '{id}',"
+                            " ordering_key => 'k');" for id in [*copies, *new])
             for step in filter(None, (cures, sends)):
                 for database in (db, extension, plain):
                     database.sql(step)
