@@ -39,7 +39,7 @@ DECLARE
     -- The order makes the planner use the index of those rows.
     has_held_rows constant boolean := (SELECT true FROM acemq.dead_letter WHERE lane IS NOT NULL
                                        ORDER BY consumer_id LIMIT 1) IS TRUE;
-    held_keys text[] := '{}';
+    held_keys text[] := ARRAY[]::text[];
 BEGIN
     IF prefixes = '{}' AND NOT has_held_rows THEN
         RETURN cutoff;
