@@ -101,7 +101,7 @@ CREATE OR REPLACE FUNCTION acemq._held_rows(c acemq.consumer, messages jsonb, by
     RETURNS acemq.dead_letter[] LANGUAGE plpgsql
 AS $$
 DECLARE
-    ranges constant text[] := '{properties, body, json, exchange, routing_key}';
+    ranges constant text[] := '{properties, body, json, exchange, routing_key}'::text[];
     message jsonb;
     d acemq.dead_letter;
     result acemq.dead_letter[];

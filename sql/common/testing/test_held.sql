@@ -41,7 +41,8 @@ CREATE OR REPLACE FUNCTION acemq._test_stands_for(
     LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
-    SELECT words[3], words[4], words[5] INTO consumer, lane, id FROM acemq._on_outbox($q$
+    SELECT words[3]::uuid, words[4]::bigint, words[5]::bigint INTO consumer, lane, id
+    FROM acemq._on_outbox($q$
         SELECT string_to_array(ordering_key, ' ') FROM acemq.outbox
         WHERE id = $1::bigint AND starts_with(ordering_key, 'acemq.test held ') IS TRUE
         $q$, to_jsonb(row_id)) AS (words text[]);
@@ -76,7 +77,7 @@ CREATE OR REPLACE FUNCTION acemq._test_add_stand_in(
 AS $$
 DECLARE
     attempt integer;
-    route jsonb := '{}';
+    route jsonb := '{}'::jsonb;
 BEGIN
     SELECT id INTO row_id FROM acemq._on_outbox($q$
         INSERT INTO acemq.outbox (message_id, exchange, routing_key, content_type, body, properties,
