@@ -71,13 +71,17 @@ def await_numbers(db, count):
     return numbers(db)
 
 
-def prefetches(db, queue="q"):
-    """The prefetch count of each subscription to the queue, as the broker's channels report it."""
+def subscriptions(db, queue="q"):
+    """The prefetch count of each subscription to the queue, by the broker's channel that reports it."""
     said = db.vhost.broker.eval(
         f'Q = rabbit_misc:r(<<"{db.vhost.name}">>, queue, <<"{queue}">>), '
-        "[{Prefetch} || {{Queue, Channel, _}, _, _, Prefetch, _, _, _} <- ets:tab2list(consumer_created),"
+        "[{Channel, Prefetch} || {{Queue, Channel, _}, _, _, Prefetch, _, _, _} <- ets:tab2list(consumer_created),"
         " Queue =:= Q, is_process_alive(Channel)]")
-    return [int(count) for count in re.findall(r"\d+", said)]
+    return {channel: int(count) for channel, count in re.findall(r"(<[^>]+>),\s*(\d+)", said)}
+
+
+def prefetches(db, queue="q"):
+    return list(subscriptions(db, queue).values())
 
 
 def close_connections(db):

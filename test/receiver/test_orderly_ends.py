@@ -8,7 +8,7 @@ import pytest
 from consuming import assert_clean, await_consumer, call, consume, handler, publish_numbers
 from preload import preempted_database
 from receiving import (AT_GATE, await_at_gate, await_numbers, closed_gate, eventually, key_unacknowledged, numbers,
-                       prefetches)
+                       prefetches, subscriptions)
 
 FAIL_BAD = "ASSERT m.id NOT IN (TABLE public.bad);"
 STOPS = {"ordered_by": "routing_key", "on_error": "stop", "idempotency_key": "none"}
@@ -35,10 +35,10 @@ def restart(db):
 
 
 def reload_settings(db):
+    before = subscriptions(db).keys()
     db.cluster.configure(**{"acemq.heartbeat": "17s"})
     try:
-        eventually(lambda: "{timeout,17}" in db.vhost.broker.eval(
-            "[catch rabbit_networking:connection_info(C, [timeout]) || C <- rabbit_networking:local_connections()]"))
+        eventually(lambda: subscriptions(db).keys() - before)
     finally:
         db.cluster.configure(**{"acemq.heartbeat": None})
 
