@@ -274,5 +274,6 @@ def test_a_role_can_neither_serve_nor_act_for_the_consumer_of_another(plain, vho
             with pytest.raises(psycopg2.errors.ObjectNotInPrerequisiteState):
                 fetch(session, f"SELECT acemq.{begin}", (identity, generation))
         with pytest.raises(psycopg2.errors.InsufficientPrivilege):
-            fetch(session, "SELECT acemq._consume_copy(%s, 'retry', 'm', '', '', 0, NULL)", (identity,))
+            fetch(session, "SELECT acemq._consume_copy(%s, 'retry', 'm', '', '', 0, NULL,"
+                           " NULL, NULL, NULL, NULL, NULL, NULL, NULL)", (identity,))
         assert handlers(plain) == [] and consumer(plain)["state"] == "waiting"

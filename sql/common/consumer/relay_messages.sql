@@ -88,8 +88,8 @@ COMMENT ON FUNCTION acemq._leave_expired_key IS
 -- of dead letters.
 CREATE OR REPLACE FUNCTION acemq._consume_copy(
     id uuid, kind text, message_id text, properties bytea, body bytea, delay_us bigint, reply_to text,
-    place text = NULL, m acemq.message = NULL, payload bytea = NULL, error text = NULL,
-    error_code text = NULL, error_context text = NULL, key text = NULL)
+    place text, m acemq.message, payload bytea, error text, error_code text, error_context text,
+    key text)
 RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
