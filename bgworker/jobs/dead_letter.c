@@ -8,6 +8,7 @@
 
 #include "db/saved_plan.h"
 #include "db/store_table.h"
+#include "host/held_store.h"
 #include "message/content.h"
 
 #include "access/genam.h"
@@ -16,6 +17,7 @@
 #include "access/tableam.h"
 #include "access/xact.h"
 #include "catalog/pg_type.h"
+#include "storage/bufmgr.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
@@ -63,7 +65,7 @@ bytes_datum(WireBytes bytes)
 static bool
 insert_row(const Copy *letter)
 {
-	Oid types[] = {UUIDOID, TEXTOID, message_type(), TEXTOID, TEXTOID, TEXTOID, BYTEAOID, BYTEAOID, TEXTOID};
+	Oid types[] = {UUIDOID, TEXTOID, message_type(), TEXTOID, TEXTOID, TEXTOID, BYTEAOID, BYTEAOID, TEXTOID, TEXTOID};
 	Datum values[] = {UUIDPGetDatum(letter->consumer),
 	                  CStringGetTextDatum(letter->kind == COPY_PARKED ? "parked" : "dead_lettered"),
 	                  read_message(letter),
@@ -72,14 +74,15 @@ insert_row(const Copy *letter)
 	                  CStringGetTextDatum(letter->context != NULL ? letter->context : ""),
 	                  bytes_datum(letter->properties),
 	                  bytes_datum(letter->message->body),
-	                  letter->key != NULL ? PointerGetDatum(letter->key) : CStringGetTextDatum("")};
+	                  letter->key != NULL ? PointerGetDatum(letter->key) : CStringGetTextDatum(""),
+	                  CStringGetTextDatum(letter->place != NULL ? letter->place : "{}")};
 	AsOwner save;
 	bool added;
 
 	store_table_as_owner(&dead_letter_table, RowExclusiveLock, &save);
 	if (SPI_execute_with_args(
 	        "SELECT acemq._dead_letter_add($1, $2, $3, $4, nullif($5, '00000'), nullif($6, ''), $7, $8,"
-	        " nullif($9, ''))",
+	        " nullif($9, ''), $10::jsonb)",
 	        lengthof(types), types, values, NULL, false, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not store a dead letter");
 	added = spi_bool(0, 1);
@@ -93,9 +96,23 @@ dead_letter_add(const Copy *letter)
 	bool added;
 
 	SPI_connect();
-	added = uses_table(letter->consumer) && insert_row(letter);
+	added = (letter->holds_key || uses_table(letter->consumer)) && insert_row(letter);
 	SPI_finish();
 	return added;
+}
+
+void
+held_store_write(const pg_uuid_t *consumer, const char *request, WireBytes bytes)
+{
+	static SavedPlan statement = {"SELECT acemq._held_write($1, $2::jsonb, $3, '')", 3, {UUIDOID, TEXTOID, BYTEAOID}};
+	Datum values[] = {UUIDPGetDatum(consumer), CStringGetTextDatum(request), bytes_datum(bytes)};
+	AsOwner save;
+
+	SPI_connect();
+	store_table_as_owner(&dead_letter_table, RowExclusiveLock, &save);
+	(void) saved_plan_run(&statement, values, NULL);
+	as_owner_end(&save);
+	SPI_finish();
 }
 
 /*
@@ -124,18 +141,31 @@ has_row_with_key(Relation table, Datum key)
 	return found;
 }
 
+static bool
+may_have_rows(Relation table, const ArrayBuildState *keys)
+{
+	bool found = false;
+
+	/* A healthy system has no rows, and then the size is cheaper than a lookup. */
+	if (RelationGetNumberOfBlocks(table) == 0)
+		return false;
+
+	/* One statement serves a batch. */
+	if (keys->nelems > 1 && !IsolationUsesXactSnapshot())
+		return true;
+	for (int i = 0; i < keys->nelems; i++)
+		found |= has_row_with_key(table, keys->dvalues[i]);
+	return found;
+}
+
 /* Every handler's transaction comes here, and hardly ever finds a row. */
 void
 dead_letter_settle(const char *consumer, ArrayBuildState *keys)
 {
 	static SavedPlan statement = {"SELECT acemq._dead_letter_settle($1, $2)", 2, {TEXTOID, TEXTARRAYOID}};
 	Relation table = store_table_open(&dead_letter_table, AccessShareLock);
-	bool may_have_row = keys->nelems > 1 && !IsolationUsesXactSnapshot(); /* one statement serves a batch */
-	int probes = may_have_row ? 0 : keys->nelems;
 
-	for (int i = 0; i < probes; i++)
-		may_have_row |= has_row_with_key(table, keys->dvalues[i]);
-	if (may_have_row)
+	if (may_have_rows(table, keys))
 	{
 		Datum values[] = {CStringGetTextDatum(consumer), makeArrayResult(keys, CurrentMemoryContext)};
 		AsOwner save;

@@ -12,6 +12,7 @@ AS $$
         '_begin_moves(text)',
         '_choose_messages(timestamptz, text, integer, bigint, bigint[], bigint[], bigint)',
         '_choose_messages(timestamptz, text, integer, bigint, bigint[], bigint[], jsonb)',
+        '_consume_copy(uuid, text, text, bytea, bytea, bigint, text, acemq.message, bytea, text, text, text, text)',
         '_consumer_alter(name, text, regproc, jsonb)',
         '_consumer_alter(name, text, regproc, integer, integer, integer, interval, float8, interval, interval, interval,
         text, text, text, name, boolean, text, text, text, text, text)',
@@ -24,6 +25,7 @@ AS $$
         '_consumer_pause(name, text)',
         '_consumer_resume(name, text)',
         '_consumer_seek(name, text, text)',
+        '_dead_letter_add(uuid, text, acemq.message, text, text, text, bytea, bytea, text)',
         '_declaration_requests(boolean, text[])',
         '_declare_binding(text, text, text, jsonb, boolean)',
         '_deploy_warning(text, text)',
@@ -94,6 +96,7 @@ AS $$
         '_state_trigger_changes(text, jsonb)',
         '_test_mark_key(text, text)',
         '_test_record_key(text)',
+        '_test_set_aside(bigint, acemq.consumer, acemq.message, boolean, text, text)',
         '_topology_definitions()'
     ]), to_regclass('acemq.settings') IS NULL
     UNION ALL

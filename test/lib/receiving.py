@@ -8,7 +8,7 @@ import psycopg2
 import managed
 from checks import await_until
 from cluster import Cluster, fetch
-from consuming import WAIT
+from consuming import WAIT, await_consumer, publish
 
 # PL/pgSQL that waits while the gate is closed.
 AT_GATE = "PERFORM pg_advisory_xact_lock_shared(1);"
@@ -30,6 +30,22 @@ def await_at_gate(db, count=1):
     """Wait until exactly so many handlers wait at the gate; their process ids."""
     query = "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'"
     return eventually(lambda: len(rows := db.sql(query)) == count and [pid for (pid,) in rows], f"{count} at the gate")
+
+
+@contextlib.contextmanager
+def key_unacknowledged(db, **properties):
+    """Meanwhile the deliveries with the ordering key of such a message stay unacknowledged, and take no process.
+
+    A dead letter holds their key, and a trigger keeps them from becoming rows.
+    """
+    publish(db, b"{", content_type="application/json", **properties)
+    eventually(lambda: db.sql("SELECT FROM acemq.dead_letters WHERE ordering_key IS NOT NULL"))
+    db.sql("""CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'not now'; END $$;
+              CREATE TRIGGER refuse BEFORE INSERT ON acemq.dead_letter
+              FOR EACH ROW WHEN (NEW.kind = 'held') EXECUTE FUNCTION refuse()""")
+    await_consumer(db, in_flight=0, parked=1)
+    yield
+    eventually(lambda: db.sql("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters"))
 
 
 def handlers(db):
@@ -55,13 +71,17 @@ def await_numbers(db, count):
     return numbers(db)
 
 
-def prefetches(db, queue="q"):
-    """The prefetch count of each subscription to the queue, as the broker's channels report it."""
+def subscriptions(db, queue="q"):
+    """The prefetch count of each subscription to the queue, by the broker's channel that reports it."""
     said = db.vhost.broker.eval(
         f'Q = rabbit_misc:r(<<"{db.vhost.name}">>, queue, <<"{queue}">>), '
-        "[{Prefetch} || {{Queue, Channel, _}, _, _, Prefetch, _, _, _} <- ets:tab2list(consumer_created),"
+        "[{Channel, Prefetch} || {{Queue, Channel, _}, _, _, Prefetch, _, _, _} <- ets:tab2list(consumer_created),"
         " Queue =:= Q, is_process_alive(Channel)]")
-    return [int(count) for count in re.findall(r"\d+", said)]
+    return {channel: int(count) for channel, count in re.findall(r"(<[^>]+>),\s*(\d+)", said)}
+
+
+def prefetches(db, queue="q"):
+    return list(subscriptions(db, queue).values())
 
 
 def close_connections(db):

@@ -244,7 +244,8 @@ class Consuming(Run):
     """A consumer gets two keys, with a duplicate, a retry and a dead letter.  Its handler adds a message for each."""
 
     FIRST_STEPS = ("subscribe",)
-    STEPS = (*FIRST_STEPS, "deliver", "ack", "begin", "each", "examine", "copy", "flush", "version", "heartbeat")
+    STEPS = (*FIRST_STEPS, "deliver", "ack", "begin", "each", "examine", "copy", "held_read", "held_write", "flush",
+             "version", "heartbeat")
     PAUSE, RESUME = "SELECT acemq.consumer_pause('c')", "SELECT acemq.consumer_resume('c')"
     OPTIONS = {"concurrency": 2, "prefetch": 5, "max_attempts": 2, "retry_delay": "100 ms", "dead_letters": "table"}
 
@@ -277,7 +278,7 @@ class Consuming(Run):
         return self.site.own(self.site.db.value("SELECT ARRAY(SELECT id FROM effects ORDER BY place)"))
 
     def _dead(self):
-        return self.site.own(self.site.db.value("SELECT ARRAY(SELECT message_id FROM acemq.dead_letter)"))
+        return self.site.own(self.site.db.value("SELECT ARRAY(SELECT message_id FROM acemq.dead_letters)"))
 
     def _judge(self, arrived):
         effects, dead = self._effects(), self._dead()

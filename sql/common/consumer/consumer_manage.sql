@@ -72,6 +72,23 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_with_options IS 'internal: a consumer with these options, as they are stored';
 
+-- For a consumer that gets ordered_by, or is asked to hold.  `options` are those that the caller has given.
+-- With "dead_letters": "queue" or a stop_after it stops instead, as _consumer_checked() decides.
+CREATE OR REPLACE FUNCTION acemq._consumer_with_hold(c acemq.consumer, options jsonb) RETURNS acemq.consumer
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF c.ordered_by IS NOT NULL AND c.mode IN ('handle', 'step')
+       AND coalesce(lower(options ->> 'dead_letters' COLLATE "C"), 'table') = 'table'
+       AND (c.on_error = 'hold' OR c.on_error IS NULL AND options ->> 'stop_after' IS NULL) THEN
+        c.on_error := 'hold';
+        c.dead_letters := 'table';
+    END IF;
+    RETURN c;
+END
+$$;
+COMMENT ON FUNCTION acemq._consumer_with_hold IS 'internal: a consumer with what ordered_by implies';
+
 CREATE OR REPLACE FUNCTION acemq._consumer_new(caller name, name text, queue text, handler regproc, options jsonb)
 RETURNS acemq.consumer
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -90,7 +107,8 @@ BEGIN
     IF stream_offset IS NOT NULL THEN
         c.stream_offset := acemq._stream_offset(stream_offset);
     END IF;
-    c := acemq._consumer_checked(caller, acemq._consumer_with_options(c, options - 'stream_offset'), handler);
+    c := acemq._consumer_with_hold(acemq._consumer_with_options(c, options - 'stream_offset'), options);
+    c := acemq._consumer_checked(caller, c, handler);
 
     -- Read as a queue, a stream would keep no position and grow by every retry.
     PERFORM acemq._consumer_require(coalesce(is_stream = (stream_offset IS NOT NULL), true), 'stream_offset', stream_offset,
@@ -143,8 +161,10 @@ BEGIN
     SELECT string_agg(format('%1$I = ($1).%1$I', key), ', ') INTO assignments FROM jsonb_each(to_jsonb(c) - 'paused');
     EXECUTE format('UPDATE acemq.consumer SET %s WHERE name = ($1).name', assignments) USING c;
     PERFORM acemq._consumer_stored(c, old);
+    -- The limit is the same danger with stop as with hold.
     PERFORM acemq._warn_of_delivery_limit(c.queue)
-    WHERE (c.queue, c.ordered_by, c.on_error) IS DISTINCT FROM (old.queue, old.ordered_by, old.on_error);
+    WHERE (c.queue, c.ordered_by, c.on_error IN ('stop', 'hold'))
+          IS DISTINCT FROM (old.queue, old.ordered_by, old.on_error IN ('stop', 'hold'));
 END
 $$;
 COMMENT ON FUNCTION acemq._consumer_update IS 'internal: stores the changed definition of a consumer';
@@ -216,7 +236,8 @@ BEGIN
     -- The same definition again changes nothing, so that a migration can be rerun.
     existing.dead_letters := c.dead_letters;  -- only consumer_define() has these options
     existing.stop_after := c.stop_after;
-    IF existing.on_error IS NULL AND c.ordered_by IS NOT NULL AND options ->> 'on_error' IS NULL THEN
+    IF (existing.on_error IS NULL OR existing.on_error = 'stop' AND c.on_error = 'hold')
+       AND c.ordered_by IS NOT NULL AND options ->> 'on_error' IS NULL THEN
         existing.on_error := c.on_error;  -- it was stored with an earlier default
     ELSIF existing.idempotency_key = 'none' AND c.stream_offset IS NOT NULL AND options ->> 'idempotency_key' IS NULL THEN
         existing.idempotency_key := c.idempotency_key;  -- likewise
@@ -255,6 +276,12 @@ BEGIN
     IF NOT acemq._takes_array(handler) THEN
         c.batch_size := NULL;
     END IF;
+    IF stored.ordered_by IS NULL OR c.on_error = 'hold' THEN
+        c := acemq._consumer_with_hold(c, options);
+    END IF;
+    IF c.on_error = 'hold' AND c.ordered_by IS NULL AND options ->> 'on_error' IS NULL THEN
+        c.on_error := NULL;
+    END IF;
     IF c.on_error <> 'stop' THEN
         c.stop_after := 1;
     END IF;
@@ -282,7 +309,7 @@ COMMENT ON FUNCTION acemq._consumer_pause IS 'internal: consumer_pause() on beha
 CREATE OR REPLACE FUNCTION acemq._consumer_resume(caller acemq._caller, name text) RETURNS void
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT acemq._consumer_for_update(caller, name, or_operator => true);
+    SELECT acemq._resume_held_keys(acemq._consumer_for_update(caller, name, or_operator => true));
     UPDATE acemq.consumer SET paused = false, stopped = NULL WHERE name = $2 COLLATE "C";
 $$;
 COMMENT ON FUNCTION acemq._consumer_resume IS 'internal: consumer_resume() on behalf of the caller';

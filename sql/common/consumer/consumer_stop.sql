@@ -17,8 +17,8 @@ RETURNS boolean
 AS $$
 BEGIN
     UPDATE acemq.consumer c SET stopped = stop, drain_failures = NULL
-    WHERE c.id = $1 AND c.on_error = 'stop' AND c.stream_offset IS NULL AND c.stopped IS NULL
-      AND generation IN (0, c.xmin::text::bigint);
+    WHERE c.id = $1 AND c.on_error IN ('stop', 'hold') AND c.stream_offset IS NULL
+      AND c.stopped IS NULL AND generation IN (0, c.xmin::text::bigint);
     RETURN FOUND;
 END
 $$;
@@ -55,7 +55,8 @@ BEGIN
     IF stop ->> 'message' IS NULL THEN
         RAISE object_not_in_prerequisite_state USING
             MESSAGE = format('consumer "%s" has not stopped at a message', name),
-            HINT = 'See its state and problem in acemq.consumers.  After any other stop, '
+            HINT = 'See its state and problem in acemq.consumers.  To let a held key go on without '
+                   'its dead letter, call acemq.dead_letter_discard().  After any other stop, '
                    'deal with the cause and call acemq.consumer_resume().';
     END IF;
     UPDATE acemq.consumer t
