@@ -215,7 +215,7 @@ EXAMPLES = {
     "_consume_check_code": call("'abs(integer)'"),
     "_consume_claim": call("{claim}"),
     "_consume_constraints": call(),
-    "_consume_copy": call("{consumer}", "'retry'", "'m'", PROPERTIES, "'1'", "0", "NULL"),
+    "_consume_copy": call("{consumer}", "'retry'", "'m'", PROPERTIES, "'1'", "0", *["NULL"] * 8),
     "_consume_custom_settings": call(),
     "_consume_definitions": call("'p'", "'1 h'", "'take'"),
     "_consume_each": call("ARRAY[jsonb '1']", *CONSUMER, "ARRAY['k']", "'infinity'", "ARRAY['']", "'handle'"),
