@@ -216,14 +216,15 @@ is_sure_of_version(const Definition *consumer, const char *subject, int32 versio
 
 /* Only a payload that fits a version which the consumer is sure to know spares the SQL function. */
 static const char *
-schema_refusal(const Attempt *attempt, WireBytes json, Jsonb *payload)
+schema_refusal(Admission *admission, const Attempt *attempt, WireBytes json, Jsonb *payload)
 {
 	const Received *message = &attempt->message;
 	const char *deploy = attempt->consumer->deploy;
 	const char *subject = header_bytes_to_text(message->type.data, message->type.len);
 
-	if (is_sure_of_version(attempt->consumer, subject, message->version) &&
-	    validator_accepts(subject, message->version, json, payload))
+	if (!is_sure_of_version(attempt->consumer, subject, message->version))
+		admission->was_unsure = true;
+	else if (validator_accepts(subject, message->version, json, payload))
 		return NULL;
 	return validator_ask("_received_refusal", 5, (Oid[]){TEXTOID, TEXTOID, INT4OID, BYTEAOID, TEXTOID},
 	                     (NullableDatum[]){{deploy != NULL ? CStringGetTextDatum(deploy) : 0, deploy == NULL},
@@ -248,7 +249,7 @@ check_content(Admission *admission, Attempt *attempt, const Content *content, co
 		return true;
 	admission->checked_schema = true;
 	handler_session_limit(attempt->consumer->timeout);
-	refusal = schema_refusal(attempt, json, content->payload);
+	refusal = schema_refusal(admission, attempt, json, content->payload);
 	if (refusal != NULL)
 		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, refusal);
 	return refusal == NULL;

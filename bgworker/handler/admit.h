@@ -15,6 +15,7 @@ typedef struct Admission
 	MemoryContext memory;  /* lasts until admit_end() */
 	IdempotencyTable keys; /* opened for the first key */
 	bool ran_user_code;    /* a shared claim-check store: its errors count like the handler's */
+	bool was_unsure;       /* of a version, so the check has read a deploy that may be newer than the definition */
 	bool checked_schema;   /* the consumer's timeout is running, and counts like the handler's */
 	bool position_refused; /* a stream reader has been here before, so no other message may follow */
 	const JobHeader *last; /* a stream reader's last message, unless that is the first */

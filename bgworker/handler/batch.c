@@ -393,20 +393,32 @@ repeat_later(Batch *batch)
 		((Attempt *) lfirst(cell))->verdict = VERDICT_REPEAT;
 }
 
+/* A deploy shows a moment before it is announced, and the old handler must not get the versions that it brings. */
+static bool
+met_other_handler(const Run *run)
+{
+	const Attempt *attempt = run->attempt;
+
+	if (!(consumers_changed_under_call() || run->admission.was_unsure) ||
+	    !definition_has_other_handler(&attempt->job->header, attempt->consumer))
+		return false;
+	definition_forget();
+	return true;
+}
+
 /*
  * A failure may be due to anything that this session has cached.  A success is
  * suspect if a migration may have changed what the call used: then old code may
  * have written to a new table, or an old snapshot have seen it as empty.
  */
 static bool
-met_migration(const Attempt *attempt)
+met_migration(const Run *run)
 {
-	if (commits(attempt->verdict))
+	if (commits(run->attempt->verdict))
 		AfterTriggerFireDeferred(); /* they are part of the call */
 	else if (schema_has_changed())
 		return true;
-	return schema_changed_under_call() ||
-	       (consumers_changed_under_call() && definition_has_other_handler(&attempt->job->header, attempt->consumer));
+	return schema_changed_under_call() || met_other_handler(run);
 }
 
 /* The batch's transaction.  True to commit. */
@@ -433,7 +445,7 @@ process(void *argument)
 		called = handle_each(run);
 	else
 		called = handle_one(run);
-	if (called && met_migration(attempt))
+	if (called && met_migration(run))
 	{
 		run->batch->overtaken = commits(attempt->verdict);
 		if (count_overlaps(run->batch) < MAX_OVERLAPS)

@@ -1,11 +1,13 @@
 """JSON schemas through releases and rollbacks: no handler gets a version that it cannot read."""
 
+import contextlib
 import concurrent.futures
 import json
 import random
 
 import pytest
 
+from checks import await_until
 from cluster import fetch
 from consuming import await_consumer, await_effects, await_lock_wait, call, handler, publish
 from deploying import changes, deploy, script, without_end
@@ -208,6 +210,29 @@ def test_at_full_an_optional_field_passes_in_any_order_and_euros_wait(db, shop):
     releases.send(2)
     assert UNKNOWN + "3" in await_consumer(db, "billing", state="stopped")["problem"]
     releases.release_receiver(3)
+    assert releases.settle() == 0 and releases.misread() == []
+
+
+@pytest.mark.extension_only("only its handler processes learn of a deploy from a trigger")
+def test_a_deploy_that_is_visible_before_it_is_announced_gives_the_old_handler_nothing_new(db, shop):
+    """A commit is announced a moment after it shows.  Without the triggers, that moment lasts."""
+    releases = Releases(shop, db, history_of(["breaking"]))
+    releases.release_receiver(2)
+    releases.release_receiver(1)
+    for table, trigger in db.sql("SELECT tgrelid::regclass::text, tgname FROM pg_trigger"
+                                 " WHERE tgfoid = 'acemq._consumers_changed'::regproc"):
+        db.sql(f"ALTER TABLE {table} DISABLE TRIGGER {trigger}")
+    releases.release_sender(1)
+    releases.send(3)
+    assert releases.settle() == 0
+
+    releases.release_sender(2)
+    with contextlib.closing(db.connect()) as blocker:
+        fetch(blocker, "LOCK acemq.idempotency IN SHARE MODE")
+        releases.send()
+        await_until(lambda: db.sql("SELECT FROM pg_locks WHERE relation = 'acemq.idempotency'::regclass"
+                                   " AND NOT granted"), what="the call has begun, and waits before its check")
+        deploy(db, *releases.file(2), *receiver(handler="book_2"))
     assert releases.settle() == 0 and releases.misread() == []
 
 
