@@ -7,7 +7,7 @@ from handler_hosts import DRAINS, PLAIN_DRAIN, POOLS, RELAYS
 PLAIN = (*RELAYS, PLAIN_DRAIN)
 
 # The tables of the manual, by page and heading.  The list has every row of the first two.
-IN_CONSUMING = ("docs/consumers/handlers.md", "In the plain SQL install")
+IN_CONSUMING = ("docs/reference/consumer-limits.md", "In the plain SQL install")
 IN_A_DRAIN = ("docs/consumers/testing.md", "Differences from production")
 IN_TRANSACTIONS = ("docs/operating/managed.md", "In the plain SQL install")
 
