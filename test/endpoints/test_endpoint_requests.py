@@ -4,6 +4,7 @@ import base64
 import gzip
 import hashlib
 import json
+import random
 import threading
 
 import pytest
@@ -71,6 +72,29 @@ def test_bodies_of_each_kind(db, app, relay):
     assert first.message["key"] != second.message["key"] and b"[1e100000]" in first.body
     assert dead_letters(db).keys() == refused.keys()
     assert 'does not fit version 1 of subject "order"' in dead_letters(db)["invalid"]["error"]
+
+
+@pytest.mark.both_installs
+def test_a_request_has_each_attribute_as_postgresql_would_write_it(module_db):
+    chance = random.Random(1)
+
+    def text():
+        return "".join(chance.choices('a"\\/%s{},: \n\t\x01\x7fé😀', k=chance.randrange(12)))
+
+    values = {"text": text, "integer": lambda: chance.randrange(-2 ** 31, 2 ** 31),
+              "bigint": lambda: chance.randrange(2 ** 63), "boolean": lambda: chance.random() < 0.5,
+              "timestamp with time zone": lambda: chance.choice(["2027-01-08 12:00:00.25+01", "infinity"]),
+              "jsonb": lambda: {text(): [text(), 1.5, None]}, "bytea": lambda: "\\x" + chance.randbytes(80).hex()}
+    attributes = module_db.sql("SELECT attname, atttypid::regtype::text FROM pg_attribute"
+                               " WHERE attrelid = 'acemq.message'::regclass")
+    messages = [{name: values[kind]() for name, kind in attributes if chance.random() < 0.7} for _ in range(100)]
+    rows = module_db.sql("""
+        SELECT to_jsonb(m), (acemq._endpoint_request('c', 'c:"%%s', m, m.payload::text)).body
+        FROM jsonb_populate_recordset(NULL::acemq.message, %s) m""", (json.dumps([{}, *messages]),))
+    for message, request in rows:
+        has_body = message["payload"] is None and message["body"] is not None
+        body = base64.b64encode(bytes.fromhex(message["body"][2:])).decode() if has_body else None
+        assert json.loads(request) == message | {"consumer": "c", "key": 'c:"%s', "body": body}
 
 
 @pytest.mark.long_only
