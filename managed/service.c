@@ -426,22 +426,35 @@ service_run(bool sends, int poll_ms, int lease_ms, bool wants_hints)
 	return stop();
 }
 
-/* Is the login's role one for `consume` alone? */
-static bool
-only_consumes(void)
+/*
+ * Why `check` tests the login for `consume` and not for `run`, or NULL.  Beside the extension's worker, that command
+ * serves only endpoints.  The setting acemq.relay counts only where the server has preloaded the library, which is
+ * the only way for acemq.max_databases to be defined.
+ */
+static const char *
+why_only_consumes(void)
 {
 	PGresult *result = database_call(
-	    "SELECT pg_catalog.array_agg(proname) = '{_consume_definitions}' FROM pg_catalog.pg_proc"
-	    " WHERE proname IN ('_consume_definitions', '_relay_heartbeat')"
+	    "SELECT pg_catalog.bool_or(proname = '_consume_definitions'), pg_catalog.bool_or(proname = '_relay_heartbeat'),"
+	    " EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname = 'acemq')"
+	    " AND EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'acemq.max_databases')"
+	    " AND pg_catalog.current_setting('acemq.relay', true) = 'on'"
+	    " FROM pg_catalog.pg_proc WHERE proname IN ('_consume_definitions', '_relay_heartbeat')"
 	    " AND pronamespace = pg_catalog.to_regnamespace('acemq') AND pg_catalog.has_function_privilege(oid, 'EXECUTE')",
 	    0, NULL);
-	bool answer = result != NULL && result_int(result, 0, 0, false);
+	bool role_consumes = result != NULL && result_int(result, 0, 0, false);
+	bool role_sends = result != NULL && result_int(result, 0, 1, false);
+	bool worker_sends = result != NULL && result_int(result, 0, 2, false);
 
 	PQclear(result);
-	return answer;
+	if (role_consumes && !role_sends)
+		return "this role may not send the outbox with \"run\"";
+	if (role_consumes && worker_sends && http_is_configured())
+		return "the extension's worker sends the outbox";
+	return NULL;
 }
 
-/* What heartbeat() tests, for such a role.  It takes no leases. */
+/* What heartbeat() tests, for such a login.  It takes no leases. */
 static bool
 may_consume(void)
 {
@@ -473,11 +486,11 @@ service_check(void)
 	BrokerEndpoint *endpoints;
 	const char *problem;
 	bool connected = false;
-	bool consumes;
+	const char *only_consumes;
 
 	service_init();
-	consumes = only_consumes();
-	if (consumes)
+	only_consumes = why_only_consumes();
+	if (only_consumes != NULL)
 		service.accepted = may_consume();
 	else
 		heartbeat(NULL);
@@ -489,6 +502,6 @@ service_check(void)
 	link_drop(relay.link, NULL, true);
 	if (service.accepted && connected)
 		log_line("database, schema version and broker are fine%s",
-		         consumes ? " for \"" PROGRAM_NAME " consume\"; this role may not send the outbox with \"run\"" : "");
+		         only_consumes != NULL ? psprintf(" for \"" PROGRAM_NAME " consume\"; %s", only_consumes) : "");
 	return service.accepted && connected;
 }

@@ -24,6 +24,9 @@
 
 #define SECRET_PREFIX    "whsec_"
 #define MIN_SECRET_BYTES 24
+#define MAX_SECRETS      2
+#define MAKE_SECRET      "\"openssl rand -base64 32\""
+#define SECRETS_HINT     "one secret, or two with a comma between them"
 
 /* The rest of a longer answer is not read. */
 #define MAX_HEADER_BYTES (100 * 1024)
@@ -31,6 +34,14 @@
 
 /* How many idle connections are kept. */
 #define MAX_CONNECTIONS 256L
+
+/*
+ * For so many seconds libcurl keeps a name's address, a connection to that address, and the authorities that it has
+ * read.  Its defaults are a minute, for ever, and a day.
+ */
+#define ADDRESS_S     5L
+#define CONNECTION_S  60L
+#define AUTHORITIES_S 10L
 
 struct HttpClient
 {
@@ -50,9 +61,9 @@ static struct
 	int running;
 	bool has_unsent; /* libcurl has not begun with a request */
 	const char *url;
-	const char *ca_file; /* or NULL */
-	uint8 *secret;
-	int secret_len;
+	const char *ca_file; /* NULL: libcurl's defaults */
+	WireBytes secrets[MAX_SECRETS];
+	int secret_count;
 } http;
 
 /* ---- settings ---- */
@@ -111,18 +122,51 @@ take_url(const char *url)
 static const char *
 take_secret(const char *secret)
 {
+	char *decoded;
 	int len;
 
-	if (secret[0] == '\0')
-		return "ACEMQ_ENDPOINT_URL needs ACEMQ_ENDPOINT_SECRET; make one with \"openssl rand -base64 32\"";
+	if (http.secret_count == MAX_SECRETS)
+		return "ACEMQ_ENDPOINT_SECRET may have " SECRETS_HINT;
 	if (strncmp(secret, SECRET_PREFIX, strlen(SECRET_PREFIX)) == 0)
 		secret += strlen(SECRET_PREFIX);
 	len = (int) strlen(secret);
-	http.secret = palloc(len + 1);
-	http.secret_len = pg_b64_decode(secret, len, (void *) http.secret, len);
-	if (http.secret_len < MIN_SECRET_BYTES)
-		return "ACEMQ_ENDPOINT_SECRET must be at least 24 bytes in base64, as from \"openssl rand -base64 32\"";
+	decoded = palloc(len + 1);
+	len = pg_b64_decode(secret, len, (void *) decoded, len);
+	if (len < MIN_SECRET_BYTES)
+		return psprintf("%sACEMQ_ENDPOINT_SECRET must be at least 24 bytes in base64, as from " MAKE_SECRET
+		                ".  The variable may have " SECRETS_HINT,
+		                http.secret_count > 0 ? "the second secret in " : "");
+	http.secrets[http.secret_count++] = (WireBytes){decoded, len};
 	return NULL;
+}
+
+/* An entry may be empty, as in "$NEW,$OLD" when there is no old secret any more. */
+static const char *
+take_secrets(char *list)
+{
+	while (list != NULL)
+	{
+		const char *secret = trimmed(strsep(&list, ","));
+		const char *problem = secret[0] != '\0' ? take_secret(secret) : NULL;
+
+		if (problem != NULL)
+			return problem;
+	}
+	return http.secret_count > 0 ? NULL : "ACEMQ_ENDPOINT_URL needs ACEMQ_ENDPOINT_SECRET; make one with " MAKE_SECRET;
+}
+
+/* The file with the system's authorities.  NULL if libcurl knows only a directory of them, or is too old to tell. */
+static const char *
+system_ca_file(void)
+{
+	char *path = NULL;
+#if LIBCURL_VERSION_NUM >= 0x075700
+	CURL *curl = curl_easy_init();
+
+	curl_easy_getinfo(curl, CURLINFO_CAINFO, &path); /* a constant of the library */
+	curl_easy_cleanup(curl);
+#endif
+	return path;
 }
 
 /* libcurl itself ignores OpenSSL's variable. */
@@ -133,7 +177,7 @@ take_ca_file(const char *path)
 
 	if (path[0] == '\0')
 	{
-		http.ca_file = general != NULL && general[0] != '\0' ? general : NULL;
+		http.ca_file = general != NULL && general[0] != '\0' ? general : system_ca_file();
 		return NULL;
 	}
 	http.ca_file = path;
@@ -150,7 +194,7 @@ http_init(const HttpSettings *settings)
 	curl_multi_setopt(http.multi, CURLMOPT_MAXCONNECTS, MAX_CONNECTIONS);
 	problem = take_url(trimmed(settings->url));
 	if (problem == NULL)
-		problem = take_secret(trimmed(settings->secret));
+		problem = take_secrets(pstrdup(settings->secret));
 	return problem != NULL ? problem : take_ca_file(settings->ca_file);
 }
 
@@ -268,14 +312,16 @@ http_describe(const Answer *answer)
 
 /* ---- requests ---- */
 
-HttpClient *
-http_client_create(void)
+/*
+ * If the server has closed a kept connection, libcurl repeats the request, up to five times.  Older versions count
+ * those over all requests of a handle, until that is reset.  A reset keeps the connections.
+ */
+static void
+reset(HttpClient *client)
 {
-	HttpClient *client = MemoryContextAllocZero(TopMemoryContext, sizeof(HttpClient));
-	CURL *curl = client->curl = curl_easy_init();
+	CURL *curl = client->curl;
 
-	if (curl == NULL)
-		elog(FATAL, "out of memory in libcurl");
+	curl_easy_reset(curl);
 	curl_easy_setopt(curl, CURLOPT_PRIVATE, client);
 	curl_easy_setopt(curl, CURLOPT_PROXY, "");
 	curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
@@ -286,14 +332,32 @@ http_client_create(void)
 	curl_easy_setopt(curl, CURLOPT_HEADERDATA, client);
 	curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, take_body);
 	curl_easy_setopt(curl, CURLOPT_WRITEDATA, client);
+	curl_easy_setopt(curl, CURLOPT_DNS_CACHE_TIMEOUT, ADDRESS_S);
+
+	/* With HTTP/2, a connection that the network has forgotten outlives the timeouts of its requests. */
+	curl_easy_setopt(curl, CURLOPT_HTTP_VERSION, (long) CURL_HTTP_VERSION_1_1);
 #if LIBCURL_VERSION_NUM >= 0x075700
 	curl_easy_setopt(curl, CURLOPT_QUICK_EXIT, 1L); /* after a timeout, do not wait for the name's lookup to end */
+	curl_easy_setopt(curl, CURLOPT_MAXLIFETIME_CONN, CONNECTION_S);
+	curl_easy_setopt(curl, CURLOPT_CA_CACHE_TIMEOUT, AUTHORITIES_S);
 #endif
+
+	/* With a directory beside the file, libcurl would parse that for each connection, which can take 250 ms. */
 	if (http.ca_file != NULL)
 	{
 		curl_easy_setopt(curl, CURLOPT_CAINFO, http.ca_file);
 		curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
 	}
+}
+
+HttpClient *
+http_client_create(void)
+{
+	HttpClient *client = MemoryContextAllocZero(TopMemoryContext, sizeof(HttpClient));
+
+	client->curl = curl_easy_init();
+	if (client->curl == NULL)
+		elog(FATAL, "out of memory in libcurl");
 	return client;
 }
 
@@ -306,12 +370,12 @@ http_client_free(HttpClient *client)
 }
 
 static void
-sign(const Request *request, long timestamp, uint8 digest[PG_SHA256_DIGEST_LENGTH])
+sign(const Request *request, WireBytes secret, long timestamp, uint8 digest[PG_SHA256_DIGEST_LENGTH])
 {
 	const char *head = psprintf("%s.%ld.", request->id, timestamp);
 	pg_hmac_ctx *hmac = pg_hmac_create(PG_SHA256);
 
-	if (hmac == NULL || pg_hmac_init(hmac, http.secret, http.secret_len) < 0 ||
+	if (hmac == NULL || pg_hmac_init(hmac, (const uint8 *) secret.data, secret.len) < 0 ||
 	    pg_hmac_update(hmac, (const uint8 *) head, strlen(head)) < 0 ||
 	    pg_hmac_update(hmac, (const uint8 *) request->body.data, request->body.len) < 0 ||
 	    pg_hmac_final(hmac, digest, PG_SHA256_DIGEST_LENGTH) < 0)
@@ -321,14 +385,14 @@ sign(const Request *request, long timestamp, uint8 digest[PG_SHA256_DIGEST_LENGT
 
 /* That of a check is all zeros. */
 static char *
-signature_of(const Request *request, long timestamp)
+signature_of(const Request *request, WireBytes secret, long timestamp)
 {
 	uint8 digest[PG_SHA256_DIGEST_LENGTH] = {0};
 	int length = pg_b64_enc_len(sizeof(digest));
 	char *text = palloc0(length + 1);
 
 	if (request->id != NULL)
-		sign(request, timestamp, digest);
+		sign(request, secret, timestamp, digest);
 	if (pg_b64_encode((void *) digest, sizeof(digest), text, length) < 0)
 		elog(ERROR, "could not encode the signature of a request");
 	return text;
@@ -347,13 +411,16 @@ add_headers(HttpClient *client, const Request *request)
 {
 	const TraceContext *trace = request->trace;
 	long now = (long) time(NULL);
+	const char *signatures = "webhook-signature:";
 
+	for (int i = 0; i < http.secret_count; i++)
+		signatures = psprintf("%s v1,%s", signatures, signature_of(request, http.secrets[i], now));
 	add_header(client, "Content-Type: application/json");
 	add_header(client, "Accept: application/json"); /* or Laravel answers a failed validation with a redirect */
 	add_header(client, "Expect:");                  /* or libcurl waits before it sends a large body */
 	add_header(client, psprintf("webhook-id: %s", request->id != NULL ? request->id : "check"));
 	add_header(client, psprintf("webhook-timestamp: %ld", now));
-	add_header(client, psprintf("webhook-signature: v1,%s", signature_of(request, now)));
+	add_header(client, signatures);
 	if (trace != NULL)
 		add_header(client, psprintf(HEADER_TRACEPARENT ": %s", trace->traceparent));
 	if (trace != NULL && trace->tracestate.len > 0)
@@ -365,6 +432,7 @@ http_post(HttpClient *client, const Request *request)
 {
 	CURL *curl = client->curl;
 
+	reset(client);
 	client->answer = (Answer){.retry_after_s = -1};
 	client->header_bytes = client->body_bytes = 0;
 	client->error[0] = '\0';

@@ -17,7 +17,11 @@ URL = "http://user:hidden@127.0.0.1/{consumer}"
 @pytest.mark.parametrize("url, secret, ca_file, problem", [
     (URL, "", "", "needs ACEMQ_ENDPOINT_SECRET"),
     (URL, "hiddenhiddenhidd", "", "at least 24 bytes in base64"),
-    (URL, "hidden, and long enough, but no base64 at all", "", "at least 24 bytes in base64"),
+    (URL, "hidden-and-long-enough-but-no-base64-at-all", "", "at least 24 bytes in base64"),
+    (URL, " ,\n", "", "needs ACEMQ_ENDPOINT_SECRET"),
+    (URL, f"{SECRET},hiddenhiddenhidd", "", "the second secret in ACEMQ_ENDPOINT_SECRET must be at least 24 bytes"),
+    (URL, f"{SECRET},{SECRET},{SECRET}", "", "one secret, or two with a comma"),
+    (URL, f"{'hidden' * 6} {'hidden' * 6}", "", "one secret, or two with a comma"),
     (URL, SECRET, "/no/such.pem", "could not read ACEMQ_ENDPOINT_CA_FILE"),
     ("127.0.0.1/hidden", SECRET, "", "must begin with http:// or https://"),
     ("http://127.0.0.1:{consumer}/hidden", SECRET, "", "only after that"),
@@ -54,6 +58,21 @@ def test_check_and_the_doctor(db, app):
             app.await_accepted(1)
             await_clean_doctor(db)
         assert proxy.requests == []
+
+
+@pytest.mark.both_installs
+def test_check_tests_the_routes_for_a_role_that_may_also_send(db, app):
+    """With the extension, the worker sends meanwhile, so "run" would be refused."""
+    app.front = lambda request: Answer(404) if request.path == "/acemq/lost" else None
+    with role(db, "operator", "consumer") as operator:
+        for login in operator, "postgres":
+            relay = endpoint_relay(db, app, PGUSER=login)
+            for name, status, report in ("found", 0, "is fine"), ("lost", 1, "is down"):
+                define(db, name, state=None, run_as=login)
+                result = relay.call("check")
+                db.sql("SELECT acemq.consumer_drop(%s)", (name,))
+                assert result.returncode == status and f'endpoint "{name}" {report}' in result.stderr, result.stderr
+                assert ("the extension's worker sends" in result.stderr) != db.is_plain
 
 
 @pytest.mark.both_installs
