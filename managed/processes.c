@@ -30,7 +30,7 @@ void
 processes_poll(struct pollfd *sockets, int count, int timeout_ms)
 {
 	count += handlers_sockets(sockets + count);
-	sockets[count++] = store_socket();
+	count += store_sockets(sockets + count, &timeout_ms);
 	http_poll(sockets, count, timeout_ms);
 }
 

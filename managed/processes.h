@@ -9,8 +9,10 @@
 
 #include <poll.h>
 
-/* The connections of SQL handlers, and the one that all endpoints share. */
-#define PROCESS_SOCKETS (ACEMQ_MAX_HANDLERS + 1)
+#include "endpoint/endpoint_store.h"
+
+/* The database connections of SQL handlers and of endpoints. */
+#define PROCESS_SOCKETS (ACEMQ_MAX_HANDLERS + STORE_SOCKETS)
 
 /* As poll(), but it also waits for the processes.  `sockets` must have room for PROCESS_SOCKETS more. */
 extern void processes_poll(struct pollfd *sockets, int count, int timeout_ms);

@@ -225,6 +225,8 @@ endpoint_call_take_admission(EndpointCall *call, const Admission *admission)
 		await_new_definition(call);
 	else if (strcmp(admission->state, "duplicate") == 0)
 		attempt_decide(attempt, VERDICT_DUPLICATE, NULL, NULL);
+	else if (strcmp(admission->state, "slow") == 0)
+		attempt_decide(attempt, VERDICT_RETRY, NULL, admission->problem);
 	else if (strcmp(admission->state, "invalid") == 0)
 		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, pstrdup(admission->problem));
 	else if (admission->problem != NULL && content_type_is_json(attempt->message.properties.content_type))
@@ -234,10 +236,12 @@ endpoint_call_take_admission(EndpointCall *call, const Admission *admission)
 	MemoryContextSwitchTo(caller);
 }
 
+/* A check of the schema that has timed out is not repeated. */
 void
 endpoint_call_forget_if_stale(EndpointCall *call, TimestampTz now)
 {
-	if (call->stage == STAGE_ADMITTED && now > TimestampTzPlusMilliseconds(call->stage_since, STALE_MS))
+	if (call->stage == STAGE_ADMITTED && call->attempt->verdict != VERDICT_RETRY &&
+	    now > TimestampTzPlusMilliseconds(call->stage_since, STALE_MS))
 		set_stage(call, STAGE_NEW);
 }
 

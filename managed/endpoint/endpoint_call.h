@@ -52,7 +52,8 @@ typedef struct EndpointCall
 	const char *absorbed; /* an error that has cost it no attempt, or NULL */
 	int64 pause_us;       /* before it is run again, if it has ended without an outcome */
 
-	struct EndpointCall **awaited_at; /* where endpoint_store.c points to it, or NULL */
+	struct EndpointCall **awaited_at; /* where store_batch.c points to it, or NULL */
+	bool is_checked_alone;            /* the check of its schema has timed out, perhaps for another message */
 } EndpointCall;
 
 /* What acemq._consume_admit() has said of a message. */

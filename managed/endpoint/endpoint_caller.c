@@ -127,6 +127,8 @@ needs_admissions(Caller *caller)
 	int admitted = 0;
 	int missing = 0;
 
+	if (call != NULL && store_holds_back(call))
+		return false;
 	for (int64 left = look_ahead(caller); call != NULL && left > 0; call = next_call(caller, call), left--)
 	{
 		if (call->stage == STAGE_NEW && call == caller->turn)

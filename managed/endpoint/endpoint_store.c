@@ -3,171 +3,155 @@
  *		The lookups of keys before the calls of endpoints, and their records afterwards.
  *
  * All endpoints share one connection, for which the loop never waits.  An exchange is one
- * transaction and one round trip, with up to two statements for each consumer:
+ * round trip with up to two transactions.  Their statements each serve one consumer:
  *
  *		BEGIN; _consume_admit() ...; _consume_record() ...; _consume_flush(); COMMIT
+ *		BEGIN; SET LOCAL statement_timeout; _consume_admit(); ...; COMMIT
  *
- * sql/common/consumer/relay_endpoints.sql has the functions.  No call gets its result before the
- * commit is durable.  A failure is never a message's fault, so the calls wait for the next exchange.
- * While keys cannot be recorded, no message is admitted either, which would take effect again later.
+ * No call of the first gets its result before the commit is durable.  A failure is never a message's
+ * fault, so the calls wait for the next exchange.  While keys cannot be recorded, no message is
+ * admitted either, which would take effect again later.
+ *
+ * The second admits the messages that must fit a schema, and only reads.  A check can take as long as
+ * its consumer's timeout.  So if one is slow, its connection is set aside for that endpoint, and the
+ * others go on with a new one.  Their checks that stood behind the slow one are sent again.
  */
 #include "endpoint_store.h"
 
-#include "catalog/pg_type_d.h"
-
 #include "base/text.h"
-#include "consumer/consumers.h"
-#include "consumer/message_value.h"
-#include "db/database.h"
-#include "wire/label.h"
+#include "store_batch.h"
 
-#define MAX_CALLS  512 /* in a statement */
 #define RETRY_MS   500
+#define SLOW_MS    250 /* for the checks of one endpoint in an exchange */
 #define SILENCE_MS 30000
 
-#define ADMIT  "SELECT * FROM acemq._consume_admit($1, $2, $3, $4, $5, $6, $7, $8)"
-#define RECORD "SELECT * FROM acemq._consume_record($1, $2, $3, $4)"
-
-/* The columns of ADMIT. */
-enum
-{
-	COL_STATE,
-	COL_PROBLEM,
-	COL_REQUEST_ID,
-	COL_REQUEST_BODY
-};
-
-/* The calls of one statement. */
-typedef struct Batch
-{
-	dlist_node node;
-	bool admits; /* or else it records */
-	pg_uuid_t consumer;
-	uint32 generation;
-	int64 subjects_digest; /* of the subjects by which its first call was read */
-	int count;
-	EndpointCall *calls[MAX_CALLS]; /* NULL: it has been taken back meanwhile */
-	PGresult *rows;
-
-	/* Arrays, with an element for each call.  A batch that records has only the first two. */
-	StringInfo keys;
-	StringInfo types;
-	StringInfo messages;
-	StringInfo payloads;
-	StringInfo checks;
-} Batch;
-
-static struct
+/* A connection, and its exchange. */
+typedef struct Session
 {
 	PGconn *conn;
 	bool wants_write;
 	TimestampTz alive_at;
+
+	MemoryContext memory;
+	dlist_head batches; /* of the first transaction, until that has ended */
+	dlist_head checks;  /* of the second, without those that have ended */
+	Size bytes;
+	TimestampTz sent_at;        /* 0: no exchange runs */
+	TimestampTz checking_since; /* for the consumer of the first of `checks` */
+	bool is_doubtful;           /* its commit may not have reached the standbys */
+
+	bool is_aside;
+	pg_uuid_t aside_for; /* the consumer */
+} Session;
+
+static struct
+{
+	/* Only the last one may be shared.  The others are set aside. */
+	Session *sessions[STORE_SOCKETS];
+	int count;
+
 	char problem[CONSUMER_TEXT]; /* empty if the last exchange has succeeded */
 	TimestampTz failed_at;
-
-	/* The exchange. */
-	MemoryContext memory;
-	dlist_head batches;
-	Size bytes;
-	bool is_running;
-	bool is_doubtful; /* its commit may not have reached the standbys */
 } store;
 
+static Batch *
+first_of(dlist_head *batches)
+{
+	return dlist_is_empty(batches) ? NULL : dlist_head_element(Batch, node, batches);
+}
+
+static bool
+is_for(const Batch *batch, const pg_uuid_t *consumer)
+{
+	return memcmp(&batch->consumer, consumer, UUID_LEN) == 0;
+}
+
+/* The batch whose checks the server is busy with, or NULL. */
+static Batch *
+running_check(Session *session)
+{
+	return session->sent_at != 0 && dlist_is_empty(&session->batches) ? first_of(&session->checks) : NULL;
+}
+
 /* ---- the end of an exchange ---- */
-
-static const char *
-text_or_null(const PGresult *rows, int row, int column)
-{
-	return PQgetisnull(rows, row, column) ? NULL : PQgetvalue(rows, row, column);
-}
-
-static void
-give_admission(EndpointCall *call, const PGresult *rows, int row)
-{
-	Admission admission = {0};
-
-	if (row < PQntuples(rows))
-		admission = (Admission){text_or_null(rows, row, COL_STATE),
-		                        text_or_null(rows, row, COL_PROBLEM),
-		                        text_or_null(rows, row, COL_REQUEST_ID),
-		                        {PQgetvalue(rows, row, COL_REQUEST_BODY), PQgetlength(rows, row, COL_REQUEST_BODY)}};
-	endpoint_call_take_admission(call, &admission);
-}
-
-/* The rows have the positions of the keys that are claimed. */
-static void
-give_record(EndpointCall *call, const PGresult *rows, int index)
-{
-	bool is_claimed = false;
-
-	for (int row = 0; row < PQntuples(rows); row++)
-		is_claimed |= result_int(rows, row, 0, 0) == index + 1;
-	endpoint_call_take_record(call, is_claimed);
-}
 
 static void
 end_batch(Batch *batch, bool has_succeeded)
 {
-	for (int i = 0; i < batch->count; i++)
-	{
-		EndpointCall *call = batch->calls[i];
-
-		if (call == NULL)
-			continue;
-		call->awaited_at = NULL;
-		if (!has_succeeded)
-			call->stage = batch->admits ? STAGE_NEW : STAGE_ACCEPTED;
-		else if (batch->admits)
-			give_admission(call, batch->rows, i);
-		else
-			give_record(call, batch->rows, i);
-	}
+	if (has_succeeded)
+		batch_succeed(batch);
+	else
+		batch_release(batch);
 	PQclear(batch->rows);
+	dlist_delete(&batch->node);
 }
 
 static void
-end_exchange(bool has_succeeded)
+end_batches(dlist_head *batches, bool has_succeeded)
 {
-	dlist_iter iter;
+	while (!dlist_is_empty(batches))
+		end_batch(first_of(batches), has_succeeded);
+}
 
-	dlist_foreach (iter, &store.batches)
-		end_batch(dlist_container(Batch, node, iter.cur), has_succeeded);
-	dlist_init(&store.batches);
-	MemoryContextReset(store.memory);
-	store.bytes = 0;
-	store.is_running = store.is_doubtful = false;
-	if (has_succeeded)
-		store.problem[0] = '\0';
+static void
+end_exchange(Session *session)
+{
+	end_batches(&session->batches, false);
+	end_batches(&session->checks, false);
+	MemoryContextReset(session->memory);
+	session->bytes = 0;
+	session->sent_at = 0;
+	session->is_doubtful = session->is_aside = false;
+}
+
+static void
+disconnect(Session *session)
+{
+	PQfinish(session->conn);
+	session->conn = NULL;
+	session->wants_write = false;
+	end_exchange(session);
+}
+
+static void
+remove_session(int index)
+{
+	Session *session = store.sessions[index];
+
+	disconnect(session);
+	MemoryContextDelete(session->memory);
+	pfree(session);
+	store.count--;
+	memmove(&store.sessions[index], &store.sessions[index + 1], (store.count - index) * sizeof(Session *));
 }
 
 void
 store_close(void)
 {
-	PQfinish(store.conn);
-	store.conn = NULL;
-	store.wants_write = false;
-	if (store.is_running)
-		end_exchange(false);
+	while (store.count > 0)
+		remove_session(store.count - 1);
 }
 
 /* A new connection may reach a new primary. */
 static void
-fail(const char *reason)
+fail(Session *session, const char *reason)
 {
 	const char *problem = psprintf("could not look up or record idempotency keys: %s", reason);
 
 	text_clean(store.problem, sizeof(store.problem), problem, strlen(problem));
 	store.failed_at = GetCurrentTimestamp();
-	store_close();
+	disconnect(session);
 }
+
+/* ---- results ---- */
 
 /* Give rows to the first batch that lacks them.  False if they are those of the flush. */
 static bool
-keep_rows(PGresult *rows)
+keep_rows(Session *session, PGresult *rows)
 {
 	dlist_iter iter;
 
-	dlist_foreach (iter, &store.batches)
+	dlist_foreach (iter, &session->batches)
 	{
 		Batch *batch = dlist_container(Batch, node, iter.cur);
 
@@ -181,226 +165,324 @@ keep_rows(PGresult *rows)
 }
 
 static void
-take_result(PGresult *result)
+take_check(Session *session, Batch *batch, PGresult *rows)
+{
+	const Batch *next;
+
+	batch->rows = rows;
+	end_batch(batch, true);
+	next = first_of(&session->checks);
+	if (next == NULL || is_for(next, &batch->consumer))
+		return;
+	session->checking_since = GetCurrentTimestamp();
+
+	/* Nobody waits for the rest, which may be slow too. */
+	if (session->is_aside)
+		disconnect(session);
+}
+
+static void
+take_commit(Session *session)
+{
+	if (session->is_doubtful)
+	{
+		fail(session, "the commit may not have reached the synchronous standbys");
+		return;
+	}
+	end_batches(&session->batches, true);
+	session->checking_since = GetCurrentTimestamp();
+	store.problem[0] = '\0';
+}
+
+static void
+take_error(Session *session, const PGresult *error)
+{
+	const char *message = PQresultErrorField(error, PG_DIAG_MESSAGE_PRIMARY);
+	int code = result_sqlerrcode(error);
+	Batch *check = running_check(session);
+
+	/* pg_cancel_backend() gives the same code. */
+	if (code == ERRCODE_QUERY_CANCELED && check != NULL && has_passed(session->sent_at, batch_limit_ms(check)))
+	{
+		batch_time_out(check);
+		disconnect(session);
+		return;
+	}
+	if (code == ERRCODE_READ_ONLY_SQL_TRANSACTION)
+		database_handler_is_read_only();
+	fail(session, message != NULL ? message : PQresultErrorMessage(error));
+}
+
+static void
+take_result(Session *session, PGresult *result)
 {
 	ExecStatusType status = PQresultStatus(result);
+	Batch *check = running_check(session);
 
-	if (status == PGRES_TUPLES_OK && keep_rows(result))
+	if (status == PGRES_TUPLES_OK && check != NULL)
+	{
+		take_check(session, check, result);
+		return;
+	}
+	if (status == PGRES_TUPLES_OK && keep_rows(session, result))
 		return;
 	if (status == PGRES_FATAL_ERROR)
-	{
-		const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
-
-		if (result_sqlerrcode(result) == ERRCODE_READ_ONLY_SQL_TRANSACTION)
-			database_handler_is_read_only();
-		fail(message != NULL ? message : PQresultErrorMessage(result));
-	}
-	else if (status == PGRES_PIPELINE_SYNC && store.is_doubtful)
-		fail("the commit may not have reached the synchronous standbys");
+		take_error(session, result);
+	else if (status == PGRES_COMMAND_OK && strcmp(PQcmdStatus(result), "COMMIT") == 0)
+		take_commit(session);
 	else if (status == PGRES_PIPELINE_SYNC)
-		end_exchange(true);
+		end_exchange(session);
 	PQclear(result);
+}
+
+static struct pollfd
+socket_of(const Session *session)
+{
+	return (struct pollfd){PQsocket(session->conn), session->wants_write ? POLLIN | POLLOUT : POLLIN};
 }
 
 /* Has the socket something for us, or room for what we have yet to send? */
 static bool
-is_ready(void)
+is_ready(const Session *session)
 {
-	struct pollfd socket = store_socket();
+	struct pollfd socket = socket_of(session);
 
 	return poll(&socket, 1, 0) > 0;
 }
 
-void
-store_pump(void)
+static bool
+is_silent(Session *session)
+{
+	const Batch *check = running_check(session);
+
+	return session->sent_at != 0 &&
+	       has_passed(session->alive_at, SILENCE_MS + (check != NULL ? batch_limit_ms(check) : 0));
+}
+
+static void
+pump(Session *session)
 {
 	bool is_connected;
 
-	if (store.conn == NULL || !is_ready())
+	if (session->conn == NULL || !is_ready(session))
 	{
-		if (store.is_running && has_passed(store.alive_at, SILENCE_MS))
-			fail("the server does not answer, or a pooler has no free connection");
+		if (is_silent(session))
+			fail(session, "the server does not answer, or a pooler has no free connection");
 		return;
 	}
-	store.alive_at = GetCurrentTimestamp();
-	is_connected = PQconsumeInput(store.conn);
-	store.wants_write = is_connected && PQflush(store.conn) == 1;
-	while (is_connected && store.is_running && !PQisBusy(store.conn))
+	session->alive_at = GetCurrentTimestamp();
+	is_connected = PQconsumeInput(session->conn);
+	session->wants_write = is_connected && PQflush(session->conn) == 1;
+	while (is_connected && session->sent_at != 0 && !PQisBusy(session->conn))
 	{
-		PGresult *result = PQgetResult(store.conn);
+		PGresult *result = PQgetResult(session->conn);
 
 		if (result != NULL)
-			take_result(result);
+			take_result(session, result);
 		else
-			is_connected = PQstatus(store.conn) == CONNECTION_OK;
+			is_connected = PQstatus(session->conn) == CONNECTION_OK;
 	}
-	if (!is_connected && store.is_running)
-		fail(PQerrorMessage(store.conn));
+	if (!is_connected && session->sent_at != 0)
+		fail(session, PQerrorMessage(session->conn));
 	else if (!is_connected)
-		store_close();
+		disconnect(session);
 }
 
-/* ---- its beginning ---- */
+/* ---- slow checks ---- */
+
+/* NULL if there is none yet. */
+static Session *
+shared_session(void)
+{
+	Session *last = store.count > 0 ? store.sessions[store.count - 1] : NULL;
+
+	return last != NULL && !last->is_aside ? last : NULL;
+}
+
+/* When the shared session is to be set aside; 0 if it is not checking, or if there is no room for another. */
+static TimestampTz
+slow_at(void)
+{
+	Session *session = shared_session();
+
+	if (session == NULL || running_check(session) == NULL || store.count == STORE_SOCKETS)
+		return 0;
+	return TimestampTzPlusMilliseconds(session->checking_since, SLOW_MS);
+}
+
+static void
+set_aside(Session *session)
+{
+	dlist_iter iter;
+
+	session->is_aside = true;
+	session->aside_for = running_check(session)->consumer;
+	dlist_foreach (iter, &session->checks)
+	{
+		Batch *batch = dlist_container(Batch, node, iter.cur);
+
+		if (!is_for(batch, &session->aside_for))
+			batch_release(batch);
+	}
+}
+
+bool
+store_holds_back(const EndpointCall *call)
+{
+	for (int i = 0; i < store.count; i++)
+		if (store.sessions[i]->is_aside &&
+		    memcmp(&store.sessions[i]->aside_for, &call->delivery->job.consumer, UUID_LEN) == 0)
+			return true;
+	return false;
+}
+
+/* A session that was set aside is shared again at the end of its exchange, unless another has taken its place. */
+void
+store_pump(void)
+{
+	for (int i = store.count - 1; i >= 0; i--)
+	{
+		pump(store.sessions[i]);
+		if (!store.sessions[i]->is_aside && i < store.count - 1)
+			remove_session(i);
+	}
+	if (slow_at() != 0 && GetCurrentTimestamp() >= slow_at())
+		set_aside(shared_session());
+}
+
+/* ---- the beginning of an exchange ---- */
 
 bool
 store_is_idle(void)
 {
-	return !store.is_running && has_passed(store.failed_at, RETRY_MS);
+	const Session *session = shared_session();
+
+	return (session == NULL || session->sent_at == 0) && has_passed(store.failed_at, RETRY_MS);
 }
 
-/* The batch for this call, which has room for it. */
-static Batch *
-batch_for(const EndpointCall *call, bool admits)
+static Session *
+ensure_shared_session(void)
 {
-	const JobHeader *job = &call->delivery->job;
-	dlist_iter iter;
-	Batch *batch;
+	Session *session = shared_session();
 
-	dlist_reverse_foreach(iter, &store.batches)
-	{
-		batch = dlist_container(Batch, node, iter.cur);
-		if (batch->admits == admits && batch->generation == job->generation && batch->count < MAX_CALLS &&
-		    memcmp(&batch->consumer, &job->consumer, UUID_LEN) == 0)
-			return batch;
-	}
-	batch = palloc(sizeof(Batch));
-	*batch = (Batch){.admits = admits,
-	                 .consumer = job->consumer,
-	                 .generation = job->generation,
-	                 .subjects_digest = consumers_setup()->subjects_digest,
-	                 .keys = parameter_array(TEXTOID),
-	                 .types = parameter_array(TEXTOID),
-	                 .messages = parameter_array(consumers_setup()->message_type),
-	                 .payloads = parameter_array(BYTEAOID),
-	                 .checks = parameter_array(BYTEAOID)};
-	dlist_push_tail(&store.batches, &batch->node);
-	return batch;
-}
-
-/* The message goes without its payload, which may not be JSON.  Its body is needed only if it may lack a payload. */
-static void
-add_message(Batch *batch, const EndpointCall *call)
-{
-	const Attempt *attempt = call->attempt;
-	const Content *content = &call->content;
-	bool is_sent = attempt->verdict == VERDICT_ACCEPT;
-	bool needs_body = !content_type_is_json(attempt->message.properties.content_type);
-	int start;
-
-	parameter_array_add(batch->messages, WIRE_ABSENT);
-	start = batch->messages->len;
-	if (is_sent)
-	{
-		message_append(batch->messages, &attempt->message, &(Content){.body = needs_body ? content->body : WIRE_ABSENT},
-		               attempt->consumer->queue, attempt->job->header.redelivered);
-		parameter_fill_null(batch->messages, start);
-	}
-	parameter_array_add(batch->payloads, is_sent && content->problem == NULL ? content->json : WIRE_ABSENT);
-	parameter_array_add(batch->checks, is_sent ? attempt_json_to_check(attempt, content) : WIRE_ABSENT);
-	store.bytes += Max(content->body.len, content->json.len) + attempt->job->header.properties_len;
-}
-
-static void
-add_call(EndpointCall *call, bool admits)
-{
-	MemoryContext caller;
-	Batch *batch;
-
-	if (store.memory == NULL)
-		store.memory = AllocSetContextCreate(TopMemoryContext, "endpoint store", ALLOCSET_DEFAULT_SIZES);
-	caller = MemoryContextSwitchTo(store.memory);
-	batch = batch_for(call, admits);
-	call->awaited_at = &batch->calls[batch->count++];
-	*call->awaited_at = call;
-	parameter_array_add(batch->keys, wire_bytes(call->key));
-	parameter_array_add(batch->types, admits || call->was_posted ? wire_bytes(call->key_type) : WIRE_ABSENT);
-	if (admits)
-		add_message(batch, call);
-	MemoryContextSwitchTo(caller);
+	if (session != NULL)
+		return session;
+	session = store.sessions[store.count++] = MemoryContextAllocZero(TopMemoryContext, sizeof(Session));
+	session->memory = AllocSetContextCreate(TopMemoryContext, "endpoint store", ALLOCSET_DEFAULT_SIZES);
+	dlist_init(&session->batches);
+	dlist_init(&session->checks);
+	return session;
 }
 
 void
 store_admit(EndpointCall *call)
 {
-	if (store.bytes < JOB_BATCH_BYTES && endpoint_call_read(call))
-		add_call(call, true);
+	WireBytes json = WIRE_ABSENT;
+	MemoryContext caller;
+	Session *session;
+
+	if (store_holds_back(call))
+		return;
+	session = ensure_shared_session();
+	if (session->bytes >= JOB_BATCH_BYTES || !endpoint_call_read(call))
+		return;
+	caller = MemoryContextSwitchTo(session->memory);
+	if (call->attempt->verdict == VERDICT_ACCEPT)
+		json = attempt_json_to_check(call->attempt, &call->content);
+	if (json.data != NULL)
+		batches_add(&session->checks, BATCH_CHECK, call, json);
+	else
+		batches_add(&session->batches, BATCH_ADMIT, call, WIRE_ABSENT);
+	session->bytes += Max(call->content.body.len, call->content.json.len) + call->attempt->job->header.properties_len;
+	MemoryContextSwitchTo(caller);
 }
 
 void
 store_record(EndpointCall *call)
 {
+	Session *session = ensure_shared_session();
+	MemoryContext caller = MemoryContextSwitchTo(session->memory);
+
 	call->stage = STAGE_RECORDING;
-	add_call(call, false);
+	batches_add(&session->batches, BATCH_RECORD, call, WIRE_ABSENT);
+	MemoryContextSwitchTo(caller);
 }
 
 static void
 receive_notice(void *argument, const PGresult *notice)
 {
-	store.is_doubtful |= notice_doubts_commit(notice);
+	Session *session = argument;
+
+	session->is_doubtful |= notice_doubts_commit(notice);
 }
 
 static bool
-send_text(const char *sql)
+send_text(Session *session, const char *sql)
 {
-	return statement_send(store.conn, &(Statement){sql}, NULL);
-}
-
-static bool
-send_batch(const Batch *batch)
-{
-	WireBytes consumer = {(const char *) &batch->consumer, UUID_LEN};
-	Statement admit = {ADMIT,
-	                   8,
-	                   {consumer, parameter_int(batch->generation), parameter_of(batch->keys),
-	                    parameter_of(batch->types), parameter_of(batch->messages), parameter_of(batch->payloads),
-	                    parameter_of(batch->checks), parameter_int(batch->subjects_digest)}};
-	Statement record = {RECORD,
-	                    4,
-	                    {consumer, parameter_of(batch->keys), parameter_of(batch->types),
-	                     parameter_interval(consumers_setup()->retention_us)}};
-
-	return statement_send(store.conn, batch->admits ? &admit : &record, NULL);
+	return statement_send(session->conn, &(Statement){sql}, NULL);
 }
 
 /* The flush also makes the application's commits durable, and those of a duplicate's first copy. */
 static bool
-send_batches(void)
+send_batches(Session *session)
 {
-	bool sent = send_text("BEGIN ISOLATION LEVEL READ COMMITTED");
+	bool sent = send_text(session, "BEGIN ISOLATION LEVEL READ COMMITTED");
 	bool records = false;
 	dlist_iter iter;
 
-	dlist_foreach (iter, &store.batches)
+	dlist_foreach (iter, &session->batches)
 	{
 		const Batch *batch = dlist_container(Batch, node, iter.cur);
 
-		sent = sent && send_batch(batch);
-		records |= !batch->admits;
+		sent = sent && batch_send(batch, session->conn);
+		records |= batch->kind == BATCH_RECORD;
 	}
 	if (records)
-		sent = sent && send_text("SELECT acemq._consume_flush()");
-	return sent && send_text("COMMIT") && PQpipelineSync(store.conn);
+		sent = sent && send_text(session, "SELECT acemq._consume_flush()");
+	return sent && send_text(session, "COMMIT");
+}
+
+/* Without the request before each check, the server would keep the earlier results in its buffer meanwhile. */
+static bool
+send_checks(Session *session)
+{
+	bool sent = send_text(session, "BEGIN ISOLATION LEVEL READ COMMITTED");
+	bool follows_results = !dlist_is_empty(&session->batches);
+	dlist_iter iter;
+
+	dlist_foreach (iter, &session->checks)
+	{
+		const Batch *batch = dlist_container(Batch, node, iter.cur);
+
+		sent = sent && (!follows_results || PQsendFlushRequest(session->conn)) &&
+		       send_text(session, psprintf("SET LOCAL statement_timeout = " INT64_FORMAT, batch_limit_ms(batch))) &&
+		       batch_send(batch, session->conn);
+		follows_results = true;
+	}
+	return sent && send_text(session, "COMMIT");
 }
 
 void
 store_send(void)
 {
-	if (dlist_is_empty(&store.batches))
+	Session *session = shared_session();
+
+	if (session == NULL || (dlist_is_empty(&session->batches) && dlist_is_empty(&session->checks)))
 		return;
-	store.is_running = true;
-	if (store.conn == NULL)
-		store.conn = database_connect_handler(false);
-	if (store.conn == NULL)
+	if (session->conn == NULL)
+		session->conn = database_connect_handler(store.count > 1);
+	if (session->conn == NULL)
 	{
-		fail(database_connect_problem());
+		fail(session, database_connect_problem());
 		return;
 	}
-	PQsetNoticeReceiver(store.conn, receive_notice, NULL);
-	store.alive_at = GetCurrentTimestamp();
-	if (send_batches())
-		store.wants_write = PQflush(store.conn) == 1;
+	PQsetNoticeReceiver(session->conn, receive_notice, session);
+	session->sent_at = session->alive_at = session->checking_since = GetCurrentTimestamp();
+	if ((dlist_is_empty(&session->batches) || send_batches(session)) &&
+	    (dlist_is_empty(&session->checks) || send_checks(session)) && PQpipelineSync(session->conn))
+		session->wants_write = PQflush(session->conn) == 1;
 	else
-		fail(PQerrorMessage(store.conn));
+		fail(session, PQerrorMessage(session->conn));
 }
 
 const char *
@@ -410,8 +492,12 @@ store_problem(TimestampTz *time)
 	return store.problem[0] != '\0' ? store.problem : NULL;
 }
 
-struct pollfd
-store_socket(void)
+int
+store_sockets(struct pollfd *sockets, int *timeout_ms)
 {
-	return (struct pollfd){PQsocket(store.conn), store.wants_write ? POLLIN | POLLOUT : POLLIN};
+	if (slow_at() != 0)
+		*timeout_ms = (int) Min(*timeout_ms, Max(slow_at() - GetCurrentTimestamp() + 999, 0) / 1000);
+	for (int i = 0; i < store.count; i++)
+		sockets[i] = socket_of(store.sessions[i]);
+	return store.count;
 }

@@ -1,5 +1,5 @@
 -- What acemq-relay calls before and after it posts messages to an endpoint.  It holds no transaction
--- in between.  managed/endpoint/endpoint_store.c passes the messages of one consumer together.
+-- in between.  managed/endpoint/store_batch.c passes the messages of one consumer together.
 
 -- Returns a row for each message, or none if the consumer or the `subjects` that have a schema have
 -- changed.  The state is one of these:
