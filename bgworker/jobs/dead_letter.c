@@ -18,13 +18,22 @@
 #include "access/xact.h"
 #include "catalog/pg_type.h"
 #include "storage/bufmgr.h"
+#include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 
 static const StoreTable consumer_table = {"consumer", .of_superuser = true};
 static const StoreTable dead_letter_table = {"dead_letter", .of_superuser = true};
+
+/* For dead_letter_settle(), which would spend a quarter of its time on looking these up. */
+static struct
+{
+	Oid table; /* InvalidOid: both have to be looked up */
+	Oid key_index;
+} known;
 
 static bool
 uses_table(const pg_uuid_t *consumer)
@@ -115,46 +124,79 @@ held_store_write(const pg_uuid_t *consumer, const char *request, WireBytes bytes
 	SPI_finish();
 }
 
-/*
- * Looks into the index directly, because a statement would add a third to the cost of a handler's transaction.
- * At REPEATABLE READ, SQL cannot delete a row that is newer than the snapshot, so the call has to be repeated.
- */
-static bool
-has_row_with_key(Relation table, Datum key)
+/* For CacheRegisterRelcacheCallback(). */
+static void
+forget_ids(Datum arg, Oid changed)
 {
-	Oid index = get_relname_relid("dead_letter_key", RelationGetNamespace(table));
+	if (!OidIsValid(changed) || changed == known.table || changed == known.key_index)
+		known.table = InvalidOid;
+}
+
+/* Only for reading.  Taking the lock delivers the news of any change to the table. */
+static Relation
+open_known_table(void)
+{
+	static bool is_registered = false;
+	Relation table;
+
+	if (OidIsValid(known.table))
+		LockRelationOid(known.table, AccessShareLock);
+	if (OidIsValid(known.table))
+		return table_open(known.table, NoLock);
+
+	if (!is_registered)
+		CacheRegisterRelcacheCallback(forget_ids, (Datum) 0);
+	is_registered = true;
+	table = store_table_open(&dead_letter_table, AccessShareLock);
+	known.key_index = get_relname_relid("dead_letter_key", RelationGetNamespace(table));
+	known.table = OidIsValid(known.key_index) ? RelationGetRelid(table) : InvalidOid;
+	return table;
+}
+
+/* At REPEATABLE READ, SQL cannot delete a row that is newer than the snapshot, so the call has to be repeated. */
+static bool
+finds_row(IndexScanDesc scan, Datum key, TupleTableSlot *row)
+{
 	ScanKeyData condition;
-	SysScanDesc scan;
 	bool found = false;
 
-	ScanKeyInit(&condition, get_attnum(RelationGetRelid(table), "key"), BTEqualStrategyNumber, F_TEXTEQ, key);
-	scan = systable_beginscan(table, index, OidIsValid(index), SnapshotSelf, 1, &condition);
-	while (HeapTupleIsValid(systable_getnext(scan)))
+	ScanKeyInit(&condition, 1, BTEqualStrategyNumber, F_TEXTEQ, key);
+	index_rescan(scan, &condition, 1, NULL, 0);
+	while (index_getnext_slot(scan, ForwardScanDirection, row))
 	{
-		if (IsolationUsesXactSnapshot() && !table_tuple_satisfies_snapshot(table, scan->slot, GetTransactionSnapshot()))
+		if (IsolationUsesXactSnapshot() &&
+		    !table_tuple_satisfies_snapshot(scan->heapRelation, row, GetTransactionSnapshot()))
 			ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 			                errmsg("could not serialize access due to a concurrent dead letter of the same message"),
 			                errhint("acemq repeats the call.")));
 		found = true;
 	}
-	systable_endscan(scan);
 	return found;
 }
 
+/* Looks into the index directly, because a statement would add a third to the cost of a handler's transaction. */
 static bool
 may_have_rows(Relation table, const ArrayBuildState *keys)
 {
+	Relation index;
+	IndexScanDesc scan;
+	TupleTableSlot *row;
 	bool found = false;
 
 	/* A healthy system has no rows, and then the size is cheaper than a lookup. */
 	if (RelationGetNumberOfBlocks(table) == 0)
 		return false;
-
-	/* One statement serves a batch. */
-	if (keys->nelems > 1 && !IsolationUsesXactSnapshot())
+	if (!OidIsValid(known.key_index))
 		return true;
+
+	index = index_open(known.key_index, AccessShareLock);
+	scan = compat_index_beginscan(table, index, SnapshotSelf, 1);
+	row = table_slot_create(table, NULL);
 	for (int i = 0; i < keys->nelems; i++)
-		found |= has_row_with_key(table, keys->dvalues[i]);
+		found |= finds_row(scan, keys->dvalues[i], row);
+	ExecDropSingleTupleTableSlot(row);
+	index_endscan(scan);
+	index_close(index, NoLock);
 	return found;
 }
 
@@ -163,14 +205,14 @@ void
 dead_letter_settle(const char *consumer, ArrayBuildState *keys)
 {
 	static SavedPlan statement = {"SELECT acemq._dead_letter_settle($1, $2)", 2, {TEXTOID, TEXTARRAYOID}};
-	Relation table = store_table_open(&dead_letter_table, AccessShareLock);
+	Relation table = open_known_table();
 
 	if (may_have_rows(table, keys))
 	{
 		Datum values[] = {CStringGetTextDatum(consumer), makeArrayResult(keys, CurrentMemoryContext)};
 		AsOwner save;
 
-		as_owner_begin_of(&save, table);
+		store_table_as_owner(&dead_letter_table, AccessShareLock, &save);
 		SPI_connect();
 		(void) saved_plan_run_fresh(&statement, values, NULL, false);
 		SPI_finish();

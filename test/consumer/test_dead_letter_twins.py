@@ -30,6 +30,22 @@ def test_a_second_delivery_adds_no_row_and_its_success_removes_the_first(db, key
 
 
 @pytest.mark.long_only
+def test_a_success_removes_the_row_after_the_index_of_keys_was_replaced(db):
+    """The handler's process has used the index before each change."""
+    consume_to_table(db, "ASSERT m.headers -> 'fails' = 'false';")
+    changes = ["SELECT", "REINDEX INDEX CONCURRENTLY acemq.dead_letter_key", "DROP INDEX acemq.dead_letter_key",
+               "CREATE INDEX dead_letter_key ON acemq.dead_letter (key) WHERE key IS NOT NULL"]
+    for number, change in enumerate(changes, 1):
+        publish(db, {}, message_id=f"m{number}", headers={"fails": True})
+        await_rows(db, 1)
+        db.sql(change)
+        publish(db, {}, message_id=f"m{number}", headers={"fails": False})
+        await_effects(db, number)
+        assert rows(db) == []
+    assert await_consumer(db, acked=len(changes))["dead_lettered"] == len(changes)
+
+
+@pytest.mark.long_only
 def test_without_a_key_every_delivery_is_a_row(db):
     consume_to_table(db, idempotency_key="none")
     publish_all(db, [({}, {"message_id": "m1"})] * 2)
