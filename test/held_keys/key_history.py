@@ -14,9 +14,12 @@ HANDLER_OF = {"single": "single", "batch": "batch", "endpoint": "acemq.endpoint"
 class History:
     """The steps are methods.  Each follows a burst of messages, so it meets a consumer at work."""
 
-    def __init__(self, site, generator, keys=12, burst=25, wait=60, has_idempotency_key=True):
+    plans = PLANS
+    has_idempotency_key = True
+
+    def __init__(self, site, generator, keys=12, burst=25, wait=60):
         self.site, self.generator, self.model = site, generator, Model()
-        self.keys, self.burst, self.wait, self.has_idempotency_key = keys, burst, wait, has_idempotency_key
+        self.keys, self.burst, self.wait = keys, burst, wait
         self.queue, self.name, self.selector, self.is_split = "orders.0", "billing", "payload:key", False
         self.taken = []
         self.deploy()
@@ -43,20 +46,25 @@ class History:
     def send_burst(self):
         """One message in ten is sent again: a recent one, or one that has needed a person."""
         ids = []
-        for plan in self.generator.choices(list(PLANS), PLANS.values(), k=self.burst):
+        for plan in self.generator.choices(list(self.plans), self.plans.values(), k=self.burst):
             ids.append(self.new_message(self.generator.randrange(self.keys), plan))
             if self.has_idempotency_key and self.generator.random() < 0.1:
                 troubled = [sent for sent, payload in self.model.payloads.items() if payload["plan"] != "good"]
                 ids.append(self.generator.choice(self.generator.choice([ids, troubled or ids])))
         self.publish(ids)
 
+    def address(self, message_id):
+        """The routing key and the headers."""
+        return "odd" if self.model.payloads[message_id]["key"] % 2 else "even", None
+
     def publish(self, ids):
         with self.site.vhost.channel() as channel:
             channel.confirm_delivery()
             for message_id in ids:
                 payload = self.model.payloads[message_id]
-                properties = pika.BasicProperties("application/json", message_id=message_id, delivery_mode=2)
-                route = "odd" if payload["key"] % 2 else "even"
+                route, headers = self.address(message_id)
+                properties = pika.BasicProperties("application/json", headers=headers, message_id=message_id,
+                                                  delivery_mode=2)
                 # A queue that is starting refuses messages.
                 await_until(lambda: not channel.basic_publish("orders", route, json.dumps(payload), properties, True),
                             self.wait, "the broker takes a message", ignoring=(pika.exceptions.NackError,))
@@ -123,26 +131,31 @@ class History:
 
     # -- deploys and faults -------------------------------------------------
 
-    def deploy(self, may_warn=False):
+    def options(self):
+        return {"ordered_by": self.selector, "run_as": self.site.role, "concurrency": 2, "prefetch": 20,
+                "max_attempts": 4, "retry_delay": "5 ms",
+                **({"idempotency_scope": "billing"} if self.has_idempotency_key else {"idempotency_key": "none"}),
+                **({"batch_size": 5} if self.site.kind == "batch" else {})}
+
+    def definitions(self):
         """A split gives the odd keys a consumer of their own.  It shares the scope, which warns."""
-        options = {"ordered_by": self.selector, "run_as": self.site.role, "concurrency": 2, "prefetch": 20,
-                   "max_attempts": 4, "retry_delay": "5 ms", "idempotency_scope": "billing",
-                   **({} if self.has_idempotency_key else {"idempotency_key": "none", "idempotency_scope": None}),
-                   **({"batch_size": 5} if self.site.kind == "batch" else {})}
         consumers = ({self.name: (self.queue, "even"), "odd": ("orders.odd", "odd")} if self.is_split
                      else {self.name: (self.queue, "#")})
-        calls = ["deploy_begin('shop')", "declare_exchange('orders')"]
+        calls = ["declare_exchange('orders')"]
         for name, (queue, route) in consumers.items():
             calls += [f"declare_queue('{queue}', 'quorum')", f"bind('{queue}', 'orders', '{route}')",
                       f"consumer_define('{name}', '{queue}', '{HANDLER_OF[self.site.kind]}', %(options)s)"]
+        return calls
+
+    def deploy(self, may_warn=False):
+        calls = ["deploy_begin('shop')", *self.definitions(), "deploy_end()"]
         self.site.sql("SET acemq.deploy_strict = off;" * (may_warn or self.is_split)
-                      + "".join(f"SELECT acemq.{call};" for call in [*calls, "deploy_end()"]),
-                      {"options": json.dumps({name: value for name, value in options.items() if value})})
+                      + "".join(f"SELECT acemq.{call};" for call in calls), {"options": json.dumps(self.options())})
         self.call("topology_wait", "60 s")
 
     def move(self):
         self.queue = self.generator.choice([f"orders.{n}" for n in range(3) if f"orders.{n}" != self.queue])
-        self.deploy()
+        self.deploy(may_warn=not self.has_idempotency_key)
 
     def rename(self):
         self.name = "invoicing" if self.name == "billing" else "billing"
@@ -193,7 +206,7 @@ class History:
             for row, message_id, _ in self.dead_letters():
                 self.cure(row, message_id)
         self.rest()
-        assert self.site.sql("SELECT id, kind, message_id FROM acemq.dead_letter") == []
+        await_until(lambda: not self.site.sql("SELECT 1 FROM acemq.dead_letter"), self.wait, self.report)
 
     def report(self):
         differences = {name: {"missing": sorted(expected - found), "extra": sorted(found - expected)}
@@ -204,3 +217,57 @@ class History:
         rows = self.site.sql("SELECT id, consumer, kind, message_id, ordering_key, attempts, error"
                              " FROM acemq.dead_letter ORDER BY id LIMIT 30")
         return f"after {self.taken}: {differences}\n{consumers}\n{rows}"
+
+
+class KeylessHistory(History):
+    """Nothing is sent twice, because nothing could tell the copies apart."""
+
+    has_idempotency_key = False
+
+
+class RepeatingHistory(KeylessHistory):
+    """After a crash a message without an idempotency key can come again.  Its first effect must be in its place.
+
+    The copy of a discarded or corrected message would be another message, so the operator only fixes bugs.
+    """
+
+    plans = {"good": 80, "flaky": 7, "early": 4, "bug": 9}
+
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        self.model.may_repeat = True
+
+    def discard_one_behind(self, holder):
+        pass
+
+    def observe(self):
+        done, holders, waiting = super().observe()
+        return done, holders, waiting - done - holders
+
+
+class PipelineHistory(History):
+    """The consumer is the first step of a pipeline.  A message that was held must still find its next step."""
+
+    def address(self, message_id):
+        """A message without a slip goes on to `ship`.  A slip of either form leaves that step out."""
+        stops = [{"exchange": "orders", "routingKey": step} for step in ("bill", "mail")]
+        forms = [None, {"acemq-routing-slip": json.dumps({"steps": stops})},
+                 {"x-acemq-route": "bill,mail", "x-acemq-route-position": 0, "x-acemq-route-id": message_id}]
+        return "bill", forms[int(message_id.removeprefix("m")) % len(forms)]
+
+    def options(self):
+        return super().options() | {"mode": "step", "pipeline": "orders"}
+
+    def definitions(self):
+        as_step = json.dumps({"mode": "step", "pipeline": "orders"})
+        return ["declare_pipeline('orders', '{bill,ship,mail}')",
+                f"consumer_define('{self.name}', 'orders.bill', 'step', %(options)s)",
+                *(f"consumer_define('{step}', 'orders.{step}', 'next_step', '{as_step}')" for step in ("ship", "mail"))]
+
+    def finish(self):
+        super().finish()
+        expected = sorted((message_id, "orders.mail" if self.address(message_id)[1] else "orders.ship",
+                           message_id in self.model.corrected) for message_id in self.model.at_rest()[0])
+        await_until(lambda: len(self.site.sql("TABLE arrivals")) >= len(expected) and self.is_drained(), self.wait,
+                    "each message has reached its next step")
+        assert sorted(self.site.sql("TABLE arrivals")) == expected

@@ -17,7 +17,8 @@ NEEDS_A_PERSON = ("bug", "wrong", "hopeless")
 
 
 class Model:
-    def __init__(self):
+    def __init__(self, may_repeat=False):
+        self.may_repeat = may_repeat  # a message can take effect again, so only its first effect counts
         self.payloads = {}  # by message id, as they were sent
         self.queues = collections.defaultdict(list)  # by key: the ids that must take effect, in order
         self.bad = set()  # the ids that cannot succeed yet
@@ -56,6 +57,8 @@ class Model:
         for message_id, is_corrected in effects:
             key = self.payloads[message_id]["key"]
             earlier, expected = handled[key], self.queues[key]
+            if self.may_repeat and message_id in earlier:
+                continue
             assert message_id not in earlier, f"{message_id} was handled twice: {earlier}"
             assert message_id in expected, f"{message_id} was handled after its discard: {earlier}"
             assert message_id == expected[len(earlier)], f"{message_id} has overtaken {expected[len(earlier)]}"

@@ -13,7 +13,7 @@ from cluster import fetch
 from endpoint_app import ACCEPTED, ROLE, SECRET, Answer, App
 from pooler import PgBouncer
 
-# All three kinds of handler call act(), which follows the plans of key_model.py.
+# All kinds of handler call act(), which follows the plans of key_model.py.
 HANDLERS = """
     CREATE TABLE effects (n bigserial, id text, is_corrected boolean);
     CREATE TABLE fixed (id text);
@@ -44,10 +44,19 @@ HANDLERS = """
             PERFORM public.act(m.id, m.payload, m.attempt);
         END LOOP;
     END $$;
+    CREATE FUNCTION step(m acemq.message) RETURNS jsonb LANGUAGE plpgsql AS $$
+    BEGIN
+        PERFORM public.act(m.id, m.payload, m.attempt);
+        RETURN m.payload;
+    END $$;
+    CREATE TABLE arrivals (cause text, queue text, is_corrected boolean);
+    CREATE FUNCTION next_step(m acemq.message) RETURNS void LANGUAGE sql
+    AS $$ INSERT INTO public.arrivals VALUES (m.causation_id, m.queue, m.payload ->> 'plan' = 'corrected') $$;
 """
 # A commit does not wait for the standby, so the acknowledgements must.
 SETTINGS = {"synchronous_commit": "local"}
-LATER = Answer(503, "later", {"Retry-After": "1"})
+LATER = Answer(409, "later", {"Retry-After": "1"})
+UNAVAILABLE = Answer(503, "no database", {"Retry-After": "1"})
 READ_COMMITTED = r"-c default_transaction_isolation=read\ committed"
 
 
@@ -97,7 +106,7 @@ class Site:
             self.idle_sessions.append(session)
             return answer
         except (psycopg2.OperationalError, psycopg2.InterfaceError):
-            return LATER
+            return UNAVAILABLE
 
     @staticmethod
     def work(session, message):

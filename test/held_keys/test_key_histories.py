@@ -7,7 +7,7 @@ import random
 import pytest
 
 from checks import await_until
-from key_history import History
+from key_history import History, KeylessHistory, PipelineHistory, RepeatingHistory
 from key_site import Site
 
 SEEDS = [int(seed) for seed in os.environ.get("ACEMQ_SEEDS", "1").split()]
@@ -32,9 +32,9 @@ def new_site(install, broker):
     broker.delete_vhost(vhost)
 
 
-def live(site, seed, steps, **options):
+def live(site, seed, steps, history_class=History):
     generator = random.Random(seed)
-    history = History(site, generator, **options)
+    history = history_class(site, generator)
     history.take(generator.sample(steps, len(steps)))
     history.finish()
 
@@ -53,6 +53,15 @@ def test_faults_and_deploys(new_site, kind, seed, long_run):
 
 
 @pytest.mark.long_only
+@pytest.mark.extension_only("the plain install has no consumers in the mode step")
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_step_of_a_pipeline(new_site, seed, long_run):
+    """A step's queue is named by its pipeline, so it neither moves nor splits."""
+    steps = (FAULTS + ["rename", "change_selector"] + CALM) * (4 if long_run else 1)
+    live(new_site("step"), f"step {seed}", steps, PipelineHistory)
+
+
+@pytest.mark.long_only
 @pytest.mark.plain_only("the extension's handlers do not connect")
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("kind", KINDS)
@@ -65,16 +74,28 @@ def test_behind_a_pooler(new_site, kind, seed):
 @pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("seed", SEEDS)
-def test_at_repeatable_read(new_site, seed):
-    live(new_site("single", isolation="repeatable read"), f"isolated {seed}", ["kill", "move", "rename", *CALM * 2])
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.sampled
+def test_at_repeatable_read(new_site, kind, seed):
+    live(new_site(kind, isolation="repeatable read"), f"isolated {kind} {seed}", ["kill", "move", "rename", *CALM * 2])
 
 
 @pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("seed", SEEDS)
-def test_without_idempotency_keys(new_site, seed):
-    """Such a message can take effect again after a crash, so nothing is killed."""
-    live(new_site("single"), f"keyless {seed}", ["rename", "change_selector", *CALM * 3], has_idempotency_key=False)
+@pytest.mark.parametrize("kind", ["single", "batch"])
+@pytest.mark.sampled
+def test_without_idempotency_keys_a_calm_history_repeats_nothing(new_site, kind, seed):
+    live(new_site(kind), f"keyless {kind} {seed}", ["rename", "change_selector", *CALM * 3], KeylessHistory)
+
+
+@pytest.mark.long_only
+@pytest.mark.both_installs
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("kind", ["single", "batch"])
+@pytest.mark.sampled
+def test_without_idempotency_keys_faults_reorder_nothing(new_site, kind, seed):
+    live(new_site(kind), f"repeating {kind} {seed}", FAULTS + ["move", "rename"] + CALM, RepeatingHistory)
 
 
 @pytest.mark.long_only
