@@ -1,4 +1,4 @@
-"""Held keys: what they cost the other keys, and the rates at which one key's rows are appended and released.
+"""Held keys: what they cost the other keys, and the CPU time for appending and releasing one key's rows.
 
 Every message has the same payload and routing key, and an id of its own.  So `ordered_by` chooses between a key for
 each message and one for all.
@@ -6,13 +6,15 @@ each message and one for all.
 
 import contextlib
 
+from arrivals import server_seconds
 from consume import Side, await_count, await_effects, compare, consumer, databases, empty_tables, rate
 from figures import figure
 from managed import Relay
+from pgbench import cpu_seconds
 from stage import MB, MemoryWatch
 
 HELD_KEYS = 1000
-RESULTS = [("Append", "messages/s"), ("Release", "messages/s"), ("Memory for", "MB")]
+RESULTS = [("Append", "µs a row"), ("Release", "µs a row"), ("Memory for", "MB")]
 
 # A call fails until the sequence has reached 1.
 SCHEMA = """
@@ -61,21 +63,26 @@ def receiver(stage, database):
 
 
 def one_key(stage, database, count):
-    """The rates of appending and of releasing, and the receiver's greatest memory in MB."""
+    """The µs of CPU time for appending a row and for releasing it, and the receiver's greatest memory in MB."""
+    def seconds():
+        return server_seconds(database.cluster) + (cpu_seconds(pid) if database.is_plain else 0)
+
     empty_tables(database)
     database.sql("VACUUM acemq.dead_letter")
     fail_first(database, 1)
     last_id = "SELECT last_value FROM acemq.dead_letter_id_seq"
     before = database.value(last_id)
     with stage.backlogs({"one": count + 1}), receiver(stage, database) as pid, MemoryWatch(database, pid) as memory:
+        began = seconds()
         database.sql("SELECT acemq.consumer_define('bench', 'one', 'fail_at_first', %s)",
                      ('{"ordered_by": "routing_key"}',))
         await_count(database, last_id, before + count + 1, timeout=600 + count / 200)
-        appending = rate(database, "SELECT failed_at FROM acemq.dead_letter WHERE kind = 'held'")
+        appended = seconds()
         database.sql("SELECT acemq.consumer_resume('bench')")
         await_count(database, "SELECT last_value FROM effects_id_seq", count + 1, timeout=600 + count / 200)
+        released = seconds()
         database.sql("SELECT acemq.consumer_drop('bench')")
-    return appending, rate(database), memory.most / MB
+    return 1e6 * (appended - began) / count, 1e6 * (released - appended) / count, memory.most / MB
 
 
 def long_keys(stage, sizes=(10_000, 100_000)):
