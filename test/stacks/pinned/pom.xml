@@ -60,6 +60,31 @@
       </dependencies>
     </profile>
     <profile>
+      <id>victools</id>
+      <!-- The other profiles have the older releases that the parent names. -->
+      <properties>
+        <flyway.version>13.13.0</flyway.version>
+        <jackson-bom.version>3.3.0</jackson-bom.version>
+        <jackson-2-bom.version>2.23.0</jackson-2-bom.version> <!-- for the annotations -->
+      </properties>
+      <dependencies>
+        <dependency>
+          <groupId>com.github.victools</groupId>
+          <artifactId>jsonschema-module-jackson</artifactId>
+          <version>5.0.0</version>
+        </dependency>
+        <dependency>
+          <groupId>com.github.victools</groupId>
+          <artifactId>jsonschema-generator</artifactId>
+          <version>5.0.0</version>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-jackson</artifactId>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>liquibase</id>
       <dependencies>
         <dependency>
