@@ -268,7 +268,8 @@ def test_paths_that_the_tree_names():
 
 @pytest.mark.parametrize("page", [TOP / "docs/internals/code.md", TOP / "bgworker/README.md", TOP / "core/README.md",
                                   TOP / "sql/README.md", TOP / "CONTRIBUTING.md", TOP / "dev/README.md",
-                                  TOP / "managed/README.md", TOP / "docs/internals/fence.md"],
+                                  TOP / "managed/README.md", TOP / "docs/internals/fence.md",
+                                  TOP / "docs/internals/held-keys.md", TOP / "docs/internals/json-schemas.md"],
                          ids=name_of)
 def test_files_and_functions_that_it_names(page):
     """A path is there; a function is in one of the files that its line names."""
@@ -278,7 +279,7 @@ def test_files_and_functions_that_it_names(page):
         paths = [next((path for path in sources if str(path).endswith("/" + name)), None) for name in named]
         assert None not in paths, f"{named}: {line}"
         for function in re.findall(r"`(\w+)\(\)`", line):
-            defined = rf"^{function}\(|FUNCTION acemq\.{function}\(|\b(?:acemq_)?{function}\(PG_FUNCTION_ARGS\)"
+            defined = rf"^(?:def )?{function}\(|FUNCTION acemq\.{function}\(|\b(?:acemq_)?{function}\(PG_FUNCTION_ARGS\)"
             assert any(re.search(defined, text_of(path), re.M) for path in paths) or not paths, f"{function}: {line}"
 
 
