@@ -20,7 +20,9 @@ CREATE OR REPLACE FUNCTION acemq._routes_through(bindings jsonb, queues text[], 
 AS $$
     WITH RECURSIVE binding AS MATERIALIZED (
         SELECT b.queue, b.destination, b.exchange, k.pattern,
-               k.is_topic AND k.pattern ~ '[*#]' AS has_wildcard
+               -- _topic_matches() would build this again for each key.
+               CASE WHEN k.is_topic AND k.pattern ~ '[*#]' THEN acemq._topic_regex(k.pattern) END
+                   AS wildcard_regex
         FROM jsonb_to_recordset(bindings)
              AS b (queue text, destination text, exchange text, routing_key text),
              acemq._binding_keys(acemq._exchange_type(b.exchange), b.routing_key) k
@@ -29,10 +31,10 @@ AS $$
     reached (exchange, key, is_exact) AS (
         SELECT NULL::text, key, false FROM unnest(keys) key
         UNION
-        SELECT b.exchange, r.key, r.is_exact OR NOT b.has_wildcard
+        SELECT b.exchange, r.key, r.is_exact OR b.wildcard_regex IS NULL
         FROM reached r JOIN binding b ON b.destination IS NOT DISTINCT FROM r.exchange
-        WHERE CASE WHEN b.has_wildcard THEN acemq._topic_matches(b.pattern, r.key)
-                   ELSE b.pattern = r.key END)
+        WHERE CASE WHEN b.wildcard_regex IS NULL THEN b.pattern = r.key
+                   ELSE concat(nullif(r.key, '') || '.') COLLATE "C" ~ b.wildcard_regex END)
     SELECT * FROM reached WHERE exchange IS NOT NULL
 $$;
 COMMENT ON FUNCTION acemq._routes_through IS
