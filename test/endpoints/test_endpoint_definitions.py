@@ -30,6 +30,13 @@ def test_what_an_endpoint_cannot_have(database, name, options, named):
         define(database, name, **options)
 
 
+@pytest.mark.parametrize("options, longest", [
+    ({}, "01:00:00"), ({"ordered_by": "payload:id"}, "01:00:00"), ({"retry_delay": "2 h"}, "02:00:00")])
+def test_the_defaults_outlast_a_night(database, options, longest):
+    define(database, **options)
+    assert database.sql("SELECT max_attempts, retry_delay_max::text FROM acemq.consumers") == [(25, longest)]
+
+
 def test_definitions_restore_an_endpoint(database):
     define(database, max_attempts=1, dead_letters="queue")
     database.sql("SELECT acemq.consumer_alter('mail', concurrency => 8)")

@@ -20,7 +20,7 @@ TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 @pytest.mark.both_installs
 def test_a_message_is_posted_once_with_its_envelope(db, app, relay):
     row = define(db)
-    assert (row["handler"], row["max_attempts"], row["dead_letters"]) == ("acemq.endpoint.q", 10, "table")
+    assert (row["handler"], row["max_attempts"], row["dead_letters"]) == ("acemq.endpoint.q", 25, "table")
     for _ in range(2):
         publish(db, {"id": 7, "text": 'é"'}, message_id="m-1", type="order.paid", correlation_id="c",
                 headers={"tenant": "a", "traceparent": TRACEPARENT})

@@ -242,6 +242,9 @@ BEGIN
     ELSIF existing.idempotency_key = 'none' AND c.stream_offset IS NOT NULL AND options ->> 'idempotency_key' IS NULL THEN
         existing.idempotency_key := c.idempotency_key;  -- likewise
     END IF;
+    existing := jsonb_populate_record(existing,
+        acemq._endpoint_newer_defaults(to_jsonb(existing), to_jsonb(c))
+        - ARRAY(SELECT jsonb_object_keys(jsonb_strip_nulls(options))));
     IF existing.shared_calls IS NOT NULL
        AND to_jsonb(c.prefetch) = acemq._consumer_defaults(name, false) -> 'prefetch'
        AND to_jsonb(existing.prefetch) = acemq._consumer_defaults(name, false, existing.shared_calls) -> 'prefetch' THEN

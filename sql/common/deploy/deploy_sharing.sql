@@ -20,7 +20,8 @@ END
 $$;
 COMMENT ON FUNCTION acemq._set_owner IS 'internal: gives a definition to a deploy';
 
--- Before 3.0.0, ordered_by implied stop.  Two files that agreed then have not changed since.
+-- Before 3.0.0, ordered_by implied stop, and endpoints had other defaults.  Two files that agreed
+-- then have not changed since.
 CREATE OR REPLACE FUNCTION acemq._changes_what_it_takes(before jsonb, after jsonb) RETURNS boolean
     LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -28,6 +29,7 @@ BEGIN
     IF before @> '{"on_error": "stop"}' AND after @> '{"on_error": "hold"}' THEN
         before := before || '{"on_error": "hold", "dead_letters": "table"}';
     END IF;
+    before := before || acemq._endpoint_newer_defaults(before, after);
     RETURN acemq._differences(before, after) IS NOT NULL;
 END
 $$;
