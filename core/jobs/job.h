@@ -40,8 +40,9 @@ typedef struct JobHeader
 	pg_uuid_t consumer;
 	uint32 generation; /* changes with the consumer's row: a definition cached under another one is stale */
 	int32 retries;     /* attempts that have failed in place; add them to the message's attempt */
-	int16 repeats;     /* results with `repeated` so far, without those that were `overtaken` */
-	int16 overtakes;   /* and the number of those */
+	int16 repeats;     /* results with `repeated` so far, without the following two kinds */
+	int16 overtakes;   /* those that were `overtaken` */
+	int32 refusals;    /* those with `slows` */
 	int32 failures;    /* results with `nears_stop` since a message was accepted */
 	int32 batch_limit; /* the most jobs in a batch with this one; at least 1 */
 	int32 lane_rule;   /* see ConsumerSpec */
@@ -111,6 +112,7 @@ typedef struct JobResult
 	bool nears_stop;       /* with JOB_DONE: it counts toward stop_after, so the jobs behind it need a new `failures` */
 	bool used_skip;        /* with JOB_DONE: it has changed the consumer's row, so they need a new `generation` */
 	bool overtaken;        /* with `repeated`: the call had succeeded */
+	bool slows;            /* the endpoint wants fewer requests: see pacing.c */
 
 	/* A result with `absorbed` answers no job.  It reports errors that have cost no message an attempt. */
 	int32 absorbed; /* how many; `error` is the latest */

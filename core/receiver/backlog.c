@@ -32,6 +32,7 @@ struct Backlog
 	Size bytes;
 	HTAB *keys;
 	uint64 pass;
+	TimestampTz assigned_at; /* its latest job */
 };
 
 Backlog *
@@ -111,13 +112,23 @@ backlog_renumber(Backlog *backlog)
 		delivery_number(dlist_container(Delivery, backlog_node, iter.cur));
 }
 
-/* Assign a waiting delivery if its key allows it.  False if no process has room for anything. */
+/* With a pause between jobs, a few deliveries that cannot work would take every turn.  So each waits for the others. */
+static TimestampTz
+due_at(const Backlog *backlog, const Delivery *delivery, const Borrower *borrower)
+{
+	return delivery->not_before + (delivery->stops > 0 ? backlog->stopped * borrower->pause_us : 0);
+}
+
+/* Assign a waiting delivery if its key allows it.  False if nothing more can be assigned now. */
 static bool
 try_to_assign(Backlog *backlog, Delivery *delivery, Borrower *borrower, JobStamp stamp, StepClock *clock)
 {
 	bool follows = delivery->key != NULL && delivery->key->pass == backlog->pass;
-	HandlerProcess *process = follows ? delivery->key->process : pool_choose(borrower, clock);
+	HandlerProcess *process;
 
+	if (borrower->pause_us > 0 && !step_reached(clock, backlog->assigned_at + borrower->pause_us))
+		return false;
+	process = follows ? delivery->key->process : pool_choose(borrower, clock);
 	if (process == NULL || !process_has_room(process, borrower->max_load, borrower->max_bytes))
 		return follows && (process == NULL || borrower->max_processes > 1);
 
@@ -128,6 +139,7 @@ try_to_assign(Backlog *backlog, Delivery *delivery, Borrower *borrower, JobStamp
 	delivery->job.batch_limit = Min(delivery->job.batch_limit, borrower->batch_size);
 	delivery->process = process;
 	backlog->unassigned--;
+	backlog->assigned_at = clock->now;
 	process_assign(process, delivery);
 	return true;
 }
@@ -161,7 +173,7 @@ backlog_dispatch(Backlog *backlog, Borrower *borrower, JobStamp stamp, StepClock
 		if (delivery->process == NULL && borrower->may_gather &&
 		    !step_reached(clock, processes_gather_until(delivery, clock->now)))
 			return;
-		if (delivery->process == NULL && step_reached(clock, delivery->not_before) &&
+		if (delivery->process == NULL && step_reached(clock, due_at(backlog, delivery, borrower)) &&
 		    !try_to_assign(backlog, delivery, borrower, stamp, clock))
 			return;
 		if (runs_alone)
@@ -179,6 +191,12 @@ Size
 backlog_bytes(const Backlog *backlog)
 {
 	return backlog->bytes;
+}
+
+bool
+backlog_shares_key(const Delivery *delivery)
+{
+	return delivery->key != NULL && delivery->key->deliveries > 1;
 }
 
 int

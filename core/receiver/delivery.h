@@ -52,6 +52,9 @@ typedef struct Delivery
 
 	/* managed/endpoint/endpoint_call.c */
 	char request_key[UUID_TEXT_LEN + 1]; /* made for a message without a key; "" until then */
+
+	/* managed/endpoint/endpoint_judge.c */
+	TimestampTz unauthorized_at; /* when it last got 401; 0: never */
 } Delivery;
 
 /*

@@ -23,6 +23,7 @@
 #include "host/stop_store.h"
 #include "identify.h"
 #include "jobs/place.h"
+#include "repeats.h"
 #include "subscription.h"
 #include "timetable.h"
 
@@ -448,6 +449,7 @@ load(Held *held, HeldKey *key, const HeldRow *row)
 	Delivery *delivery;
 
 	identify_message(definition, &message, &job);
+	repeats_recall(&job, false);
 	job.row = row->id;
 	job.lane = row->lane;
 	job.lane_rule = definition->lane_rule;

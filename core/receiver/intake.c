@@ -373,7 +373,7 @@ take_stop_at_message(Intake *intake, Delivery *delivery, StepClock *clock)
 	repeats_forget(job);
 	backlog_note_retry(intake->backlog, delivery);
 	job->kind = JOB_HANDLE;
-	job->retries = job->repeats = job->overtakes = 0;
+	job->retries = job->refusals = job->repeats = job->overtakes = 0;
 	job->held_since = 0;
 	await_definition(intake, clock);
 }

@@ -1,6 +1,6 @@
 /*
  * pacing.h
- *		How much work a consumer's processes get at once: the size of batches, and the jobs sent ahead.
+ *		How much work a consumer's processes get at once: the size of batches, the jobs sent ahead, and pauses.
  */
 #ifndef ACEMQ_PACING_H
 #define ACEMQ_PACING_H
@@ -20,6 +20,8 @@ typedef struct Pacing
 	int ceiling;           /* for the size of batches; 0: none */
 	TimestampTz grow_from; /* when the ceiling begins to rise */
 	bool deadlocked;       /* a deadlock has set it */
+
+	int64 pause_us; /* between two jobs of an endpoint; 0: none */
 } Pacing;
 
 /* When the consumer starts. */
@@ -34,7 +36,7 @@ extern void pacing_take_result(Pacing *pacing, JobHeader *job, const JobResult *
 /* Learn from a report of absorbed errors. */
 extern void pacing_take_absorbed(Pacing *pacing, const JobResult *report);
 
-/* Tell the pool how large a batch may be now, how many jobs a process may have, and how often it is to report. */
+/* Tell the pool the size of batches, the pause between jobs, how many a process may have, and how often it reports. */
 extern void pacing_apply(Pacing *pacing, const ConsumerSpec *definition, int prefetch, Borrower *borrower);
 
 #endif /* ACEMQ_PACING_H */

@@ -24,6 +24,7 @@ typedef struct Borrower
 	Size max_bytes;  /* of those */
 	int wake_every;  /* results */
 	bool may_gather; /* see processes_gather_until() */
+	int64 pause_us;  /* between two jobs; 0: none */
 
 	/* Set by the pool. */
 	int processes;

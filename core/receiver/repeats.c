@@ -17,6 +17,7 @@ typedef struct Counts
 	int32 retries;
 	int16 repeats;
 	int16 overtakes;
+	int32 refusals;
 } Counts;
 
 static Counts remembered[REMEMBERED];
@@ -28,9 +29,12 @@ repeats_count(JobHeader *job, const JobResult *result)
 		job->retries += result->outcome == CONSUME_RETRIED;
 	else if (result->overtaken)
 		job->overtakes++;
+	else if (result->slows)
+		job->refusals++;
 	else
 		job->repeats++;
-	remembered[job->fingerprint % REMEMBERED] = (Counts){job->fingerprint, job->retries, job->repeats, job->overtakes};
+	remembered[job->fingerprint % REMEMBERED] =
+	    (Counts){job->fingerprint, job->retries, job->repeats, job->overtakes, job->refusals};
 }
 
 void
@@ -43,6 +47,7 @@ repeats_recall(JobHeader *job, bool with_retries)
 	job->retries = with_retries ? counts->retries : 0;
 	job->repeats = counts->repeats;
 	job->overtakes = counts->overtakes;
+	job->refusals = counts->refusals;
 }
 
 void

@@ -20,6 +20,12 @@
 #define REPORT_AFTER_MS 5000 /* a wait this long is shown as a problem */
 #define REPORT_FAILED   10   /* and so are this many failed calls in a row */
 
+/* An endpoint that has only asked to wait, as many times in a row, has a problem after this long. */
+#define REPORT_SLOWED_MS 60000
+
+/* A message that is overdue by this much has gone to another process, or was discarded. */
+#define OVERDUE_MS 60000
+
 /* So many messages in a row without an ordering key are a problem: if none has ever had one, and otherwise. */
 #define REPORT_NEVER_KEYED 10
 #define REPORT_KEYLESS     100
@@ -57,6 +63,7 @@ status_define(ConsumerStatus *status, const ConsumerSpec *definition)
 	{
 		forget_failures(status);
 		status->keyless_in_a_row = 0;
+		status->slowed_until = status->late_until = 0;
 	}
 	status->changed |= status->stats.generation != definition->generation;
 	status->stats.generation = definition->generation;
@@ -152,6 +159,41 @@ count_attempt(ConsumerStatus *status, const JobResult *result, StepClock *clock)
 	}
 }
 
+/* Is a message still expected that is due then?  0 stands for none. */
+static bool
+is_expected(TimestampTz due, StepClock *clock)
+{
+	return due != 0 && !step_elapsed(clock, due, OVERDUE_MS);
+}
+
+/* Count the postponements that slow an endpoint down.  A duplicate gets no answer, so it does not end their series. */
+static void
+count_slowing(ConsumerStatus *status, const JobResult *result, StepClock *clock)
+{
+	if (result->slows && result->outcome == CONSUME_IN_PROGRESS)
+	{
+		if (!is_expected(status->slowed_until, clock))
+		{
+			status->slowed_in_a_row = 0;
+			status->slowed_since = clock->now;
+		}
+		status->slowed_in_a_row++;
+		status->slowed_until = Max(status->slowed_until, clock->now + result->delay_us);
+	}
+	else if (!result->slows && result->outcome != CONSUME_DUPLICATE)
+		status->slowed_until = 0;
+}
+
+/* Note a late attempt.  If a message ends when no other such one is still to come, none is left. */
+static void
+count_late_attempt(ConsumerStatus *status, const JobResult *result, StepClock *clock)
+{
+	if (result->outcome == CONSUME_RETRIED)
+		status->late_until = Max(status->late_until, clock->now + result->delay_us);
+	else if (result->outcome != CONSUME_IN_PROGRESS && status->late_until <= clock->now)
+		status->late_until = 0;
+}
+
 void
 status_count_key(ConsumerStatus *status, bool has_key)
 {
@@ -186,7 +228,12 @@ status_count_result(ConsumerStatus *status, const JobHeader *job, const JobResul
 	if (result->status != JOB_NOT_RUN && result->error[0] != '\0')
 		status_note_error(status, result->error, clock);
 	if (result->status == JOB_RETRY || (job_is_finished(result) && job->kind != JOB_CHECK))
+	{
 		count_attempt(status, result, clock);
+		count_slowing(status, result, clock);
+		if (result->attempt >= REPORT_FAILED)
+			count_late_attempt(status, result, clock);
+	}
 	if (result->status == JOB_RETRY && status->failing_since == 0)
 		status->failing_since = clock->now;
 	if (result->status == JOB_RETRY)
@@ -344,6 +391,9 @@ why_impaired(ConsumerStatus *status, const Activity *activity, StepClock *clock)
 	stall = why_stalled(status, activity, clock);
 	if (stall[0] != '\0')
 		return stall;
+	if (is_expected(status->slowed_until, clock) && status->slowed_in_a_row >= REPORT_FAILED &&
+	    step_elapsed(clock, status->slowed_since, REPORT_SLOWED_MS))
+		return psprintf("for over a minute it has only been told to wait: %s", status->stats.last_error);
 	if (activity->cannot_spill)
 		return "temporary files could not be written, so it takes one message at a time";
 	if (status->failing_since != 0 && status->postponed && activity->definition->is_stream &&
@@ -356,6 +406,9 @@ why_impaired(ConsumerStatus *status, const Activity *activity, StepClock *clock)
 	if (status->stats.failed_in_a_row >= REPORT_FAILED &&
 	    step_elapsed(clock, status->stats.first_failed_at, REPORT_AFTER_MS))
 		return "its last " CppAsString2(REPORT_FAILED) " calls have all failed; see last_error";
+	/* The attempts of an endpoint last for half a day by default, so their end would be a late alarm. */
+	if (activity->definition->process_kind == PROCESS_CALLER && is_expected(status->late_until, clock))
+		return "a message has failed " CppAsString2(REPORT_FAILED) " attempts, and is still retried; see last_error";
 	if (status->keyless_in_a_row >= (status->has_seen_key ? REPORT_KEYLESS : REPORT_NEVER_KEYED))
 		return "no recent message has had the key that ordered_by names, so they are handled in any order";
 	return "";

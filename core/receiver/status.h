@@ -23,6 +23,12 @@ typedef struct ConsumerStatus
 	bool has_seen_key;         /* a message has had the key of ordered_by */
 	int64 keyless_in_a_row;
 
+	/* The messages of an endpoint that wait in the database. */
+	int64 slowed_in_a_row;    /* postponements that have slowed it down */
+	TimestampTz slowed_since; /* the first of those */
+	TimestampTz slowed_until; /* when the last of their messages is due; 0: there are none */
+	TimestampTz late_until;   /* the same for the messages that have failed many attempts */
+
 	/* The time without progress, and what is known about it. */
 	TimestampTz stuck_since;   /* moved forward by the time for which it was excused */
 	TimestampTz excused_since; /* 0: progress is due now */

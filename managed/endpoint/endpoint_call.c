@@ -2,10 +2,7 @@
  * endpoint_call.c
  *		One job of an endpoint, from reading its message to its verdict.
  *
- * Only the answer 204 accepts a message.  Any other status does not say whose fault the
- * failure is: a missing route gives 404, and so does a missing row.  So it is followed by
- * checks.  If they all pass, the message is to blame.  If none does, the endpoint is down,
- * and gets no message until one passes.  In between, an instance behind a balancer is broken.
+ * A call goes through the stages of endpoint_call.h.  endpoint_judge.c says what its answers mean.
  */
 #include "endpoint_call.h"
 
@@ -15,13 +12,11 @@
 #include "base/text.h"
 #include "consumer/consumers.h"
 #include "consumer/message_value.h"
+#include "endpoint_judge.h"
 #include "handler/call.h"
 #include "request_key.h"
 #include "verdict/verdict.h"
 #include "wire/label.h"
-
-#define HTTP_NO_CONTENT    204
-#define HTTP_UNPROCESSABLE 422
 
 /* After so long, another process may have confirmed the key, or the consumer may have been paused. */
 #define STALE_MS 250
@@ -29,15 +24,6 @@
 /* Before a job is run again because the database could not be asked, or the definition was out of date. */
 #define OUTAGE_PAUSE_US  250000
 #define CHANGED_PAUSE_US 20000
-
-/* Between two tries of an endpoint that cannot work. */
-#define RETRY_FIRST_MS 250
-#define RETRY_MAX_MS   5000
-
-/* For so long, a status that a check has got is taken for the answer of a broken instance. */
-#define SUSPECT_MS 10000
-
-#define MAX_POSTPONE_S SECS_PER_DAY
 
 /*
  * The calls in this process that have one key.  The database knows nothing of a running call, unless the
@@ -51,38 +37,19 @@ typedef struct Twins
 	uint64 posted;
 } Twins;
 
-/* What is known of an endpoint's failures. */
-typedef struct Health
-{
-	pg_uuid_t consumer;
-	bool is_down;         /* no check of the last series has passed */
-	int failures;         /* since it last gave a message a verdict */
-	TimestampTz retry_at; /* it gets no message before this */
-	char problem[CONSUMER_TEXT];
-	int suspect_status; /* of the last check that has failed while others passed */
-	TimestampTz suspect_since;
-} Health;
-
 /* ---- what the calls know of each other ---- */
 
-/* The entry of a hash table, whose other members begin as zeros. */
-static void *
-enter(HTAB **table, const void *key, Size key_size, Size entry_size)
-{
-	HASHCTL control = {.keysize = key_size, .entrysize = entry_size, .hcxt = TopMemoryContext};
-
-	if (*table == NULL)
-		*table = hash_create("endpoints", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	return hash_search(*table, key, HASH_ENTER, NULL);
-}
-
 static HTAB *all_twins;
-static HTAB *all_health;
 
-static Health *
-health_of(const EndpointCall *call)
+/* A new entry begins as zeros. */
+static Twins *
+twins_of(uint64 hash)
 {
-	return enter(&all_health, &call->delivery->job.consumer, sizeof(pg_uuid_t), sizeof(Health));
+	HASHCTL control = {.keysize = sizeof(hash), .entrysize = sizeof(Twins), .hcxt = TopMemoryContext};
+
+	if (all_twins == NULL)
+		all_twins = hash_create("twins of calls", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	return hash_search(all_twins, &hash, HASH_ENTER, NULL);
 }
 
 static void
@@ -92,7 +59,7 @@ join_twins(EndpointCall *call)
 	uint64 seed = hash_bytes_extended((const unsigned char *) scope, (int) strlen(scope), 0);
 	uint64 hash = hash_bytes_extended((const unsigned char *) call->key, (int) strlen(call->key), seed);
 
-	call->twins = enter(&all_twins, &hash, sizeof(hash), sizeof(Twins));
+	call->twins = twins_of(hash);
 	call->twins->calls++;
 	call->twins_posted = call->twins->posted;
 }
@@ -246,11 +213,11 @@ endpoint_call_forget_if_stale(EndpointCall *call, TimestampTz now)
 }
 
 static void
-begin_checks(EndpointCall *call, HttpClient *client, Stage stage)
+begin_checks(EndpointCall *call, HttpClient *client, Stage stage, SeriesEnd ending)
 {
 	const Definition *consumer = call->attempt->consumer;
 
-	endpoint_checks_start(&call->checks, client, consumer->name, consumer->timeout);
+	endpoint_checks_start(&call->checks, client, consumer->name, consumer->timeout, ending);
 	set_stage(call, stage);
 }
 
@@ -258,12 +225,9 @@ begin_checks(EndpointCall *call, HttpClient *client, Stage stage)
 static void
 begin(EndpointCall *call, HttpClient *client)
 {
-	const Health *health = health_of(call);
-	bool is_check = call->delivery->job.kind == JOB_CHECK;
+	const JobHeader *job = &call->delivery->job;
 	Twins *twins = call->twins;
-
-	/* The receiver spaces out its own checks of an endpoint that is down. */
-	bool must_rest = GetCurrentTimestamp() < health->retry_at && !(is_check && health->is_down);
+	const char *problem;
 
 	if (twins != NULL && twins->is_posted)
 		return;
@@ -271,10 +235,10 @@ begin(EndpointCall *call, HttpClient *client)
 		set_stage(call, STAGE_NEW);
 	else if (call->attempt->verdict != VERDICT_ACCEPT)
 		set_stage(call, call->attempt->verdict == VERDICT_DUPLICATE ? STAGE_ACCEPTED : STAGE_ENDED);
-	else if (must_rest)
-		end(call, VERDICT_CANNOT_WORK, NULL, pstrdup(health->problem));
-	else if (is_check || health->is_down)
-		begin_checks(call, client, STAGE_CHECKING_FIRST);
+	else if ((problem = judge_must_rest(job)) != NULL)
+		end(call, VERDICT_CANNOT_WORK, NULL, problem);
+	else if (job->kind == JOB_CHECK || judge_is_down(job))
+		begin_checks(call, client, STAGE_CHECKING_FIRST, WHOLE_SERIES);
 	else
 	{
 		if (twins != NULL)
@@ -287,124 +251,55 @@ begin(EndpointCall *call, HttpClient *client)
 
 /* ---- answers ---- */
 
-/* The endpoint cannot work.  Calls that fail together count as one failure. */
-static void
-back_off(Health *health, const char *problem)
-{
-	text_clean(health->problem, sizeof(health->problem), problem, strlen(problem));
-	if (GetCurrentTimestamp() < health->retry_at)
-		return;
-	health->failures++;
-	health->retry_at = after_ms(backoff_delay_ms(Min(health->failures, 10), RETRY_FIRST_MS, RETRY_MAX_MS));
-}
-
-static void
-note_checks(Health *health, const Checks *checks)
-{
-	if (checks->passed == 0)
-		back_off(health, endpoint_checks_problem(checks));
-	else if (health->is_down)
-		health->retry_at = 0;
-	health->is_down = checks->passed == 0;
-	if (checks->passed > 0 && checks->failed > 0)
-	{
-		health->suspect_status = checks->failure.status;
-		health->suspect_since = GetCurrentTimestamp();
-	}
-}
-
 static void
 take_first_checks(EndpointCall *call)
 {
-	Health *health = health_of(call);
+	const char *problem = judge_first_checks(&call->delivery->job, &call->checks);
 
-	note_checks(health, &call->checks);
-	if (health->is_down)
-		end(call, VERDICT_CANNOT_WORK, NULL, pstrdup(health->problem));
+	if (problem != NULL)
+		end(call, VERDICT_CANNOT_WORK, NULL, problem);
 	else
 		set_stage(call, call->delivery->job.kind == JOB_CHECK ? STAGE_ENDED : STAGE_NEW);
+}
+
+/* The message was not accepted.  `checks` have followed, unless they are NULL. */
+static void
+take_refusal(EndpointCall *call, const Checks *checks)
+{
+	Judgement judgement = judge_refusal(call->delivery, &call->answer, checks);
+
+	call->slows = judgement.slows;
+	if (judgement.verdict == VERDICT_REPEAT)
+	{
+		call->absorbed = judgement.reason;
+		call->pause_us = judgement.delay_us;
+	}
+	else
+		call->attempt->delay_us = judgement.delay_us;
+
+	if (judgement.verdict == VERDICT_RETRY || judgement.verdict == VERDICT_REJECT)
+		fail(call, judgement.verdict, judgement.cause, judgement.reason);
+	else
+		end(call, judgement.verdict, judgement.cause, judgement.reason);
 }
 
 static void
 take_answer(EndpointCall *call, HttpClient *client)
 {
+	const JobHeader *job = &call->delivery->job;
+	SeriesEnd ending;
+
 	call->answer = *http_answer(client);
 	call->duration_us = GetCurrentTimestamp() - call->stage_since;
-	if (call->answer.status != HTTP_NO_CONTENT)
+	if (call->answer.status == HTTP_NO_CONTENT)
 	{
-		begin_checks(call, client, STAGE_CHECKING_AFTER);
-		return;
+		judge_note_accepted(job, call->stage_since);
+		set_stage(call, call->has_request_key ? STAGE_ENDED : STAGE_ACCEPTED);
 	}
-	health_of(call)->failures = 0;
-	set_stage(call, call->has_request_key ? STAGE_ENDED : STAGE_ACCEPTED);
-}
-
-/* If a balancer chooses at random, all checks of a series can miss the broken instance that earlier ones have found. */
-static bool
-has_met_outage(const EndpointCall *call, const Health *health)
-{
-	return call->checks.failed > 0 || (health->suspect_since != 0 && call->answer.status == health->suspect_status &&
-	                                   !has_passed(health->suspect_since, SUSPECT_MS));
-}
-
-/* The message may be what ends the application, so only its first outage is free. */
-static void
-take_outage(EndpointCall *call)
-{
-	if (call->delivery->job.repeats > 0)
-	{
-		fail(call, VERDICT_RETRY, NULL, http_describe(&call->answer));
-		return;
-	}
-	call->absorbed = http_describe(&call->answer);
-	end(call, VERDICT_REPEAT, NULL, NULL);
-}
-
-/* The endpoint is up, and has not accepted the message. */
-static void
-take_refusal(EndpointCall *call)
-{
-	const Answer *answer = &call->answer;
-	const char *reason = http_describe(answer);
-
-	if (answer->retry_after_s >= 0)
-	{
-		call->attempt->delay_us = Min(Max(answer->retry_after_s, 1), MAX_POSTPONE_S) * USECS_PER_SEC;
-		end(call, VERDICT_POSTPONE, NULL, reason);
-	}
-	else if (answer->status == HTTP_UNPROCESSABLE)
-		fail(call, VERDICT_REJECT, CAUSE_REJECTED, reason);
-	else if (answer->status / 100 != 2)
-		fail(call, VERDICT_RETRY, NULL, reason);
+	else if (judge_needs_checks(job, &call->answer, &ending))
+		begin_checks(call, client, STAGE_CHECKING_AFTER, ending);
 	else
-	{
-		/* The work may be done, so do not repeat it.  But a page is more likely an error's, or another site's. */
-		fail(call, answer->is_page ? VERDICT_RETRY : VERDICT_REJECT, CAUSE_UNUSABLE,
-		     psprintf(ERROR_TEXT_NOT_204 ", but %s", reason));
-	}
-}
-
-/* The checks after a failure have ended. */
-static void
-judge(EndpointCall *call)
-{
-	Health *health = health_of(call);
-
-	note_checks(health, &call->checks);
-	if (has_met_outage(call, health))
-		take_outage(call);
-	else if (call->answer.status == HTTP_UNAUTHORIZED)
-	{
-		back_off(health, psprintf("the secrets or the clocks differ, or a login stands in front of the route: "
-		                          "to a signed message %s",
-		                          http_describe(&call->answer)));
-		end(call, VERDICT_CANNOT_WORK, NULL, pstrdup(health->problem));
-	}
-	else
-	{
-		health->failures = 0;
-		take_refusal(call);
-	}
+		take_refusal(call, NULL);
 }
 
 void
@@ -419,7 +314,7 @@ endpoint_call_advance(EndpointCall *call, HttpClient *client)
 	else if (call->stage == STAGE_POSTING && http_answer(client) != NULL)
 		take_answer(call, client);
 	else if (call->stage == STAGE_CHECKING_AFTER && endpoint_checks_advance(&call->checks, client))
-		judge(call);
+		take_refusal(call, &call->checks);
 	MemoryContextSwitchTo(caller);
 }
 
@@ -448,6 +343,11 @@ endpoint_call_finish(EndpointCall *call, JobResult *result)
 		request_key_keep(attempt, call->key);
 	verdict_apply(attempt, result);
 	result->duration_us = call->duration_us;
+	result->slows = call->slows;
+
+	/* Other postponements are no errors, but this one explains why the whole endpoint is slow. */
+	if (call->slows && job_is_finished(result) && result->outcome == CONSUME_IN_PROGRESS)
+		text_reason(result->error, sizeof(result->error), attempt->reason, strlen(attempt->reason));
 	if (result->status == JOB_NOT_RUN)
 	{
 		bool is_unrecorded = attempt->verdict != VERDICT_NOT_RUN && attempt->verdict != VERDICT_REPEAT;

@@ -48,6 +48,7 @@ typedef struct EndpointCall
 	bool was_posted;
 	Answer answer;
 	Checks checks;
+	bool slows; /* see JobResult */
 	int64 duration_us;
 	const char *absorbed; /* an error that has cost it no attempt, or NULL */
 	int64 pause_us;       /* before it is run again, if it has ended without an outcome */

@@ -19,13 +19,22 @@
 #define LONG_SERIES      6
 
 void
-endpoint_checks_start(Checks *checks, HttpClient *client, const char *consumer, int64 timeout_us)
+endpoint_checks_start(Checks *checks, HttpClient *client, const char *consumer, int64 timeout_us, SeriesEnd ending)
 {
-	*checks = (Checks){.request = {.consumer = consumer,
+	*checks = (Checks){.ending = ending,
+	                   .request = {.consumer = consumer,
 	                               .body = wire_bytes(CHECK_BODY),
 	                               .timeout_ms = Min(timeout_us / 1000, CHECK_TIMEOUT_MS)},
 	                   .left = pg_prng_bool(&pg_global_prng_state) ? SHORT_SERIES : LONG_SERIES};
 	http_post(client, &checks->request);
+}
+
+static bool
+ends_early(SeriesEnd ending, const Answer *answer)
+{
+	/* After a check without an answer, each further one may take the whole timeout. */
+	return answer->status == 0 || (ending.ends_when_busy && answer_is_busy(answer)) ||
+	       (ending.ends_when_passed && answer->status == HTTP_UNAUTHORIZED);
 }
 
 bool
@@ -42,9 +51,7 @@ endpoint_checks_advance(Checks *checks, HttpClient *client)
 		checks->failed++;
 		checks->failure = *answer;
 	}
-
-	/* After a check without an answer, each further one may take the whole timeout. */
-	if (--checks->left == 0 || answer->status == 0)
+	if (--checks->left == 0 || ends_early(checks->ending, answer))
 		return true;
 	http_post(client, &checks->request);
 	return false;
@@ -66,7 +73,7 @@ check_one(const char *consumer)
 	HttpClient *client = http_client_create();
 	Checks checks;
 
-	endpoint_checks_start(&checks, client, consumer, CHECK_TIMEOUT_MS * INT64CONST(1000));
+	endpoint_checks_start(&checks, client, consumer, CHECK_TIMEOUT_MS * INT64CONST(1000), WHOLE_SERIES);
 	while (!endpoint_checks_advance(&checks, client))
 	{
 		http_poll(NULL, 0, CHECK_TIMEOUT_MS);

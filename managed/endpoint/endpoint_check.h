@@ -7,12 +7,33 @@
 
 #include "endpoint_http.h"
 
-/* The status that a route must give to a wrong signature. */
-#define HTTP_UNAUTHORIZED 401
+#define HTTP_NO_CONTENT        204
+#define HTTP_UNAUTHORIZED      401 /* what a route must answer to a wrong signature */
+#define HTTP_CONFLICT          409
+#define HTTP_UNPROCESSABLE     422
+#define HTTP_TOO_MANY_REQUESTS 429
+#define HTTP_UNAVAILABLE       503
+
+/* Does it ask for fewer requests? */
+static inline bool
+answer_is_busy(const Answer *answer)
+{
+	return answer->status == HTTP_TOO_MANY_REQUESTS || answer->status == HTTP_UNAVAILABLE;
+}
+
+/* What ends a series of checks early, besides a check without an answer. */
+typedef struct SeriesEnd
+{
+	bool ends_when_busy; /* further checks would use up a rate limit */
+	bool ends_when_passed;
+} SeriesEnd;
+
+#define WHOLE_SERIES ((SeriesEnd){0})
 
 /* A series of checks. */
 typedef struct Checks
 {
+	SeriesEnd ending;
 	Request request;
 	int left;
 	int passed;
@@ -21,7 +42,8 @@ typedef struct Checks
 } Checks;
 
 /* `consumer` must stay until they have ended.  `timeout_us` is that of the consumer. */
-extern void endpoint_checks_start(Checks *checks, HttpClient *client, const char *consumer, int64 timeout_us);
+extern void endpoint_checks_start(Checks *checks, HttpClient *client, const char *consumer, int64 timeout_us,
+                                  SeriesEnd ending);
 /* Take the client's answer if it has one, and send the next check.  True once they have ended. */
 extern bool endpoint_checks_advance(Checks *checks, HttpClient *client);
 /* If any has failed. */

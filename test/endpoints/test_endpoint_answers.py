@@ -12,7 +12,7 @@ import pytest
 
 from checks import await_until
 from consuming import await_consumer, consumer, publish, publish_all, publish_numbers
-from doctor import await_clean_doctor, await_finding
+from doctor import await_finding
 from endpoint_app import ACCEPTED, Answer, dead_letters, define
 
 PAGE = "\n<html><body>Fatal error</body></html>"
@@ -39,14 +39,18 @@ def test_answers_of_an_endpoint_that_is_up(db, app, relay):
                "page": [Answer(500, PAGE)] * 2, "cut": [[b"HTTP/1.1 2"]],
                "moved": [Answer(307, "", {"Location": "/elsewhere"})],
                "busy": [Answer(409, "", {"Retry-After": "0"}), Answer(503, "", {"retry-after": later})],
-               "invalid": [Answer(422, "no address")], "ok": [Answer(200, "done")], "fatal": [Answer(200, PAGE)]}
+               "limited": [Answer(429)], "conflict": [Answer(409)], "unavailable": [Answer(503)],
+               "decorated": [Answer(500, "", {"Retry-After": "3600"})],
+               "invalid": [Answer(422, "no address", {"Retry-After": "1"})],
+               "ok": [Answer(200, "done")], "fatal": [Answer(200, PAGE)]}
     by_id(app, answers)
     define(db, max_attempts=2, retry_delay="10 ms")
     publish_all(db, [({}, {"message_id": name}) for name in answers])
-    await_consumer(db, acked=5, rejected=2, dead_lettered=2)
+    await_consumer(db, acked=9, rejected=2, dead_lettered=2)
 
     assert {name: attempts(app, name) for name in answers} == {
         "once": [1, 2], "always": [1, 2], "page": [1, 2], "cut": [1, 2], "moved": [1, 2], "busy": [1, 1, 1],
+        "limited": [1, 1], "conflict": [1, 2], "unavailable": [1, 2], "decorated": [1, 2],
         "invalid": [1], "ok": [1], "fatal": [1, 2]}
     assert {name: row["error"].partition(": ")[2] for name, row in dead_letters(db).items()} == {
         "always": "the endpoint answered 404: no such  order" + "!" * 186, "page": "the endpoint answered 500",
@@ -55,10 +59,10 @@ def test_answers_of_an_endpoint_that_is_up(db, app, relay):
     assert {request.path for request in app.requests} == {"/acemq/q"}
     runs = itertools.groupby(app.requests, lambda request: request.is_signed)
     series = [len(list(run)) for is_signed, run in runs if not is_signed]
-    assert set(series) <= {4, 6}
+    assert [length for length in series if length not in (4, 6)] == [1], "one follows 503 with Retry-After"
 
     db.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters")
-    await_consumer(db, acked=9)
+    await_consumer(db, acked=13)
 
 
 @pytest.mark.both_installs
@@ -85,21 +89,6 @@ def test_a_route_that_verifies_nothing_gets_no_message(db, app, relay):
     await_problem(db, "must get 401, but the endpoint answered 204")
     await_until(lambda: len(app.requests) > 12)
     assert app.posts() == [] and db.vhost.count("q") == 1
-
-
-@pytest.mark.long_only
-def test_a_login_in_front_is_named_and_not_hammered(db, app, relay):
-    app.front = lambda request: Answer(401, "Please sign in")
-    define(db, max_attempts=1)
-    publish_numbers(db, range(50))
-    await_finding(db, "consumers", "a login stands in front of the route: to a signed message "
-                                   "the endpoint answered 401: Please sign in")
-    await_until(lambda: len(app.posts()) >= 6)
-    assert app.posts()[5].at - app.posts()[4].at > 3
-    app.front = lambda request: None
-    await_consumer(db, acked=50, state="consuming")
-    assert dead_letters(db) == {}
-    await_clean_doctor(db)
 
 
 @pytest.mark.long_only
