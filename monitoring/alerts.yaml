@@ -283,7 +283,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A consumer of {{ $labels.datname }} keeps failing, makes no progress, or gets no ordering keys"
+          summary: "A consumer of {{ $labels.datname }} keeps failing or postponing, makes no progress, or gets no ordering keys"
           description: >-
             acemq.doctor() and column problem of acemq.consumers name it, and say what to do.
 
