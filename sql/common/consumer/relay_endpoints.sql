@@ -127,11 +127,11 @@ BEGIN
         WHERE message_id = ANY (stored)
           AND (expires_at < acemq._renewal_limit(at, retention)) IS TRUE
         LIMIT 1;
+        RETURN QUERY SELECT place FROM generate_subscripts(stored, 1) place
+                     WHERE stored[place] = ANY (claimed);
+        stored := ARRAY(SELECT unnest(stored) EXCEPT SELECT unnest(claimed));
     END IF;
-    PERFORM acemq._dead_letter_settle(
-        c.name, ARRAY(SELECT unnest(stored) EXCEPT SELECT unnest(claimed)));
-    RETURN QUERY SELECT place FROM generate_subscripts(stored, 1) place
-                 WHERE stored[place] = ANY (claimed);
+    PERFORM acemq._dead_letter_settle(c.name, stored);
 END $$;
 COMMENT ON FUNCTION acemq._consume_record IS
     'internal: confirms the keys of the messages that an endpoint has accepted';
