@@ -16,7 +16,9 @@
 #include "consumer/message_value.h"
 #include "wire/label.h"
 
-#define TOGETHER_MS 1000
+/* For the checks of several messages.  So many bytes normally take a tenth of that time. */
+#define TOGETHER_MS    1000
+#define TOGETHER_BYTES (256 * 1024)
 
 /* _consume_admit() waits up to a second for a lock, and that is not the message's fault. */
 #define ALONE_MIN_MS 2000
@@ -35,9 +37,15 @@ enum
 
 /* ---- parameters ---- */
 
+static bool
+has_room(const Batch *batch, WireBytes json)
+{
+	return batch->count < batch->capacity && (json.data == NULL || batch->checks->len + json.len <= TOGETHER_BYTES);
+}
+
 /* The batch for this call, which has room for it. */
 static Batch *
-batch_for(dlist_head *batches, BatchKind kind, const EndpointCall *call)
+batch_for(dlist_head *batches, BatchKind kind, const EndpointCall *call, WireBytes json)
 {
 	const JobHeader *job = &call->delivery->job;
 	bool is_alone = kind == BATCH_CHECK && call->is_checked_alone;
@@ -47,8 +55,8 @@ batch_for(dlist_head *batches, BatchKind kind, const EndpointCall *call)
 	dlist_reverse_foreach(iter, batches)
 	{
 		batch = dlist_container(Batch, node, iter.cur);
-		if (!is_alone && batch->kind == kind && batch->generation == job->generation &&
-		    batch->count < batch->capacity && memcmp(&batch->consumer, &job->consumer, UUID_LEN) == 0)
+		if (!is_alone && batch->kind == kind && batch->generation == job->generation && has_room(batch, json) &&
+		    memcmp(&batch->consumer, &job->consumer, UUID_LEN) == 0)
 			return batch;
 	}
 	batch = palloc(sizeof(Batch));
@@ -92,7 +100,7 @@ add_message(Batch *batch, const EndpointCall *call, WireBytes json)
 void
 batches_add(dlist_head *batches, BatchKind kind, EndpointCall *call, WireBytes json)
 {
-	Batch *batch = batch_for(batches, kind, call);
+	Batch *batch = batch_for(batches, kind, call, json);
 	bool admits = kind != BATCH_RECORD;
 
 	call->awaited_at = &batch->calls[batch->count++];

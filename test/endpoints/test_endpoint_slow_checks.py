@@ -1,12 +1,14 @@
 """A schema check that takes long concerns only its own message, and holds up no other endpoint."""
 
+import contextlib
 import json
 
 import pytest
 
 from checks import await_until
 from consuming import await_consumer, call, consumer, publish, publish_all
-from endpoint_app import ROLE, dead_letters, define
+from endpoint_app import ROLE, dead_letters, define, endpoint_relay
+from pooler import PgBouncer
 
 pytestmark = pytest.mark.both_installs
 
@@ -107,3 +109,44 @@ def test_a_check_that_somebody_else_ends_costs_no_attempt(db, app, relay, functi
     db.sql(f"SELECT {function}(%s)", (first,))
     await_until(lambda: db.sql(f"SELECT {CHECKING} AND pid <> %s", (first,)))
     assert dead_letters(db) == {} and consumer(db)["retried"] == 0
+
+
+@pytest.mark.long_only
+def test_large_payloads_whose_checks_are_slow_only_together_are_not_cancelled(db, app, relay):
+    define(db, concurrency=32)
+    mark = db.cluster.log_mark()
+    payload = {"numbers": [401] * 500, "text": "x" * 140_000}
+    with relay.frozen():
+        publish_all(db, [(payload, {"type": "counted", "message_id": f"m{n}"}) for n in range(32)])
+    await_consumer(db, acked=32, retried=0)
+    assert "statement timeout" not in db.cluster.log_since(mark)
+
+
+@pytest.mark.long_only
+def test_slow_checks_behind_a_pooler(db, app):
+    pooler = PgBouncer(db.cluster, db.cluster.sockets, ROLE)
+    with contextlib.closing(pooler), endpoint_relay(db, app, **pooler.environment()):
+        pooler.restart()
+        define(db, timeout="8 s", max_attempts=1)
+        define(db, "other")
+        send(db, "q", "slow", "after")
+        names = [f"m{n}" for n in range(100)]
+        send(db, "other", *names)
+        app.await_accepted(100)
+        assert accepted(app, "other") == names and dead_letters(db) == {}
+        await_consumer(db, acked=1, dead_lettered=1)
+
+
+@pytest.mark.long_only
+def test_without_a_further_connection_the_others_wait_and_lose_nothing(db, app, relay):
+    define(db, timeout="4 s", max_attempts=1)
+    define(db, "other", max_attempts=1)
+    send(db, "q", "slow")
+    await_checks(db, 1)
+    db.sql(f"ALTER ROLE {ROLE} CONNECTION LIMIT 2")
+    try:
+        send(db, "other", "waiting")
+        assert "too many connections" in await_consumer(db, "other", acked=1)["last_error"]
+    finally:
+        db.sql(f"ALTER ROLE {ROLE} CONNECTION LIMIT -1")
+    assert list(await_until(lambda: dead_letters(db))) == ["slow"]
