@@ -7,7 +7,7 @@ import itertools
 import pytest
 
 from consuming import await_consumer, publish_numbers
-from endpoint_app import ACCEPTED, REFUSED, define, endpoint_relay
+from endpoint_app import ACCEPTED, REFUSED, dead_letters, define, endpoint_relay
 
 pytestmark = pytest.mark.both_installs
 
@@ -42,3 +42,15 @@ def test_the_relay_signs_with_each_secret(db, app, variable, secrets):
     for request in posts:
         assert request.headers["webhook-signature"] == " ".join(signature(request, secret) for secret in secrets)
     assert OLD not in relay.logged() and NEW not in relay.logged()
+
+
+@pytest.mark.long_only
+def test_a_relay_with_only_the_old_secret_still_delivers_everything_in_order(db, app):
+    take_turns(app, OLD, NEW)
+    with endpoint_relay(db, app, ACEMQ_ENDPOINT_SECRET=OLD):
+        define(db, ordered_by="routing_key")
+        publish_numbers(db, range(10))
+        await_consumer(db, acked=10)
+    ids = [request.message["id"] for request in app.requests if request.headers["webhook-id"] != "check"]
+    assert [name for name, _ in itertools.groupby(ids)] == [f"m{n}" for n in range(10)]
+    assert len(ids) > 10 and dead_letters(db) == {}
