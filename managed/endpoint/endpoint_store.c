@@ -14,7 +14,7 @@
  *
  * The second admits the messages that must fit a schema, and only reads.  A check can take as long as
  * its consumer's timeout.  So if one is slow, its connection is set aside for that endpoint, and the
- * others go on with a new one.  Their checks that stood behind the slow one are sent again.
+ * others go on with another.  Their checks that stood behind the slow one are sent again.
  */
 #include "endpoint_store.h"
 
@@ -24,6 +24,9 @@
 #define RETRY_MS   500
 #define SLOW_MS    250 /* for the checks of one endpoint in an exchange */
 #define SILENCE_MS 30000
+
+/* A new connection's first checks are slow.  On a busy server, each would be set aside for yet another new one. */
+#define SPARE_MS 10000
 
 /* A connection, and its exchange. */
 typedef struct Session
@@ -46,7 +49,7 @@ typedef struct Session
 
 static struct
 {
-	/* Only the last one may be shared.  The others are set aside. */
+	/* One is shared.  The others are set aside, or are spare. */
 	Session *sessions[STORE_SOCKETS];
 	int count;
 
@@ -290,13 +293,16 @@ pump(Session *session)
 
 /* ---- slow checks ---- */
 
-/* NULL if there is none yet. */
+/* Of those that are not set aside, the one whose exchange runs, or else the oldest.  NULL if there is none. */
 static Session *
 shared_session(void)
 {
-	Session *last = store.count > 0 ? store.sessions[store.count - 1] : NULL;
+	Session *shared = NULL;
 
-	return last != NULL && !last->is_aside ? last : NULL;
+	for (int i = 0; i < store.count; i++)
+		if (!store.sessions[i]->is_aside && (shared == NULL || store.sessions[i]->sent_at != 0))
+			shared = store.sessions[i];
+	return shared;
 }
 
 /* When the shared session is to be set aside; 0 if it is not checking, or if there is no room for another. */
@@ -336,14 +342,21 @@ store_holds_back(const EndpointCall *call)
 	return false;
 }
 
-/* A session that was set aside is shared again at the end of its exchange, unless another has taken its place. */
+static bool
+is_needless(const Session *session)
+{
+	if (session->conn == NULL)
+		return true;
+	return session->sent_at == 0 && session != shared_session() && has_passed(session->alive_at, SPARE_MS);
+}
+
 void
 store_pump(void)
 {
 	for (int i = store.count - 1; i >= 0; i--)
 	{
 		pump(store.sessions[i]);
-		if (!store.sessions[i]->is_aside && i < store.count - 1)
+		if (is_needless(store.sessions[i]))
 			remove_session(i);
 	}
 	if (slow_at() != 0 && GetCurrentTimestamp() >= slow_at())

@@ -100,6 +100,16 @@ def test_a_long_check_within_the_timeout_passes_and_leaves_one_connection(db, ap
 
 
 @pytest.mark.long_only
+def test_a_series_of_long_checks_opens_only_one_further_connection(db, app, relay):
+    define(db)
+    seen = set()
+    publish_all(db, [({"numbers": [401] * 3000, "text": "x" * 140_000}, {"type": "counted", "message_id": f"m{n}"})
+                     for n in range(6)])
+    await_until(lambda: seen.update(db.sql(f"SELECT pid {CONNECTIONS}")) or len(app.accepted) == 6)
+    assert len(seen) <= 2
+
+
+@pytest.mark.long_only
 @pytest.mark.parametrize("function", ["pg_cancel_backend", "pg_terminate_backend"])
 def test_a_check_that_somebody_else_ends_costs_no_attempt(db, app, relay, function):
     define(db, timeout="10 min", max_attempts=1)
