@@ -52,7 +52,10 @@ class Counter:
         """The instructions since the last reading, of the backends whose application_name begins like this."""
         logins = re.findall(rf"\[(\d+)\] .* connection authorized: .* application_name={re.escape(application)}",
                             self._cluster.log_since(self._log_mark))
-        pids = set(map(int, logins)) - self._ended
+        return self.read_processes(set(map(int, logins)) - self._ended)
+
+    def read_processes(self, pids: set[int]) -> int:
+        """The same for these processes of the server."""
         with self._session.cursor() as cursor:
             cursor.execute("SELECT pg_log_backend_memory_contexts(pid) FROM unnest(%s::int[]) pid", (list(pids),))
         return sum(self._collect(pid) for pid in pids)

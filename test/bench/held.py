@@ -7,11 +7,15 @@ each message and one for all.
 import contextlib
 
 from arrivals import server_seconds
-from consume import Side, await_count, await_effects, compare, consumer, databases, empty_tables, rate
+from callgrind import Counter
+from checks import await_until
+from cluster import Cluster
+from consume import SCHEMA as CONSUMER_SCHEMA
+from consume import await_count, await_effects, databases, empty_tables
 from figures import figure
-from managed import Relay
-from pgbench import cpu_seconds
-from stage import MB, MemoryWatch
+from managed import Relay, plain_database
+from pgbench import QUIET_SETTINGS, cpu_seconds
+from stage import MB, QUEUE, WINDOW, MemoryWatch, build
 
 HELD_KEYS = 1000
 RESULTS = [("Append", "µs a row"), ("Release", "µs a row"), ("Memory for", "MB")]
@@ -25,31 +29,13 @@ BEGIN
     INSERT INTO effects (payload) VALUES (m.payload);
 END $$;
 """
+# The other connection of acemq-relay polls, so its count depends on the time that passes.
+COUNTED = """SELECT pid FROM pg_stat_activity
+             WHERE backend_type IN ('acemq worker', 'acemq handler') OR application_name = 'acemq handler'"""
 
 
 def fail_first(database, count):
     database.sql(f"ALTER SEQUENCE calls MINVALUE {-count} RESTART {1 - count}")
-
-
-def beside(stage, database, count, held):
-    def run(queue):
-        empty_tables(database)
-        fail_first(database, held)
-        with consumer(stage, database, queue, "fail_at_first", {"ordered_by": "id"}):
-            await_effects(database, count)
-        return rate(database)
-
-    return Side(count + held, run)
-
-
-def beside_held_keys(stage):
-    count = stage.size(20_000)
-    with databases(stage) as pair:
-        for name, database in zip(("Extension", "Plain install"), pair):
-            database.sql(SCHEMA)
-            runs = compare(stage, {"held": beside(stage, database, count, HELD_KEYS),
-                                   "healthy": beside(stage, database, count, 0)})
-            yield figure(f"{name}: Beside {HELD_KEYS:,} held keys", "messages/s", runs["held"], runs["healthy"])
 
 
 @contextlib.contextmanager
@@ -58,8 +44,64 @@ def receiver(stage, database):
     if database.is_plain:
         with Relay(database, stage.vhost, command="consume", PGUSER="postgres") as relay:
             yield relay.process.pid
+            relay.stop()
     else:
         yield database.status()["worker_pid"]
+
+
+@contextlib.contextmanager
+def own_database(stage, is_plain):
+    """On a server of its own, which callgrind can take over."""
+    with Cluster(QUIET_SETTINGS | {"fsync": "off"}, preload=None if is_plain else "acemq") as cluster:
+        settings = {"acemq.url": stage.vhost.url(),
+                    "acemq.password_file": cluster.secret_file("password", stage.broker.password)}
+        with plain_database(cluster, "held") if is_plain else cluster.database("held", settings) as database:
+            database.is_plain = is_plain
+            database.sql(CONSUMER_SCHEMA + SCHEMA)
+            yield database
+
+
+def define(database):
+    database.sql("SELECT acemq.consumer_define('bench', %s, 'fail_at_first', %s)", (QUEUE, '{"ordered_by": "id"}'))
+
+
+def hold_keys(stage, database):
+    stage.fresh_queue("quorum")
+    fail_first(database, HELD_KEYS)
+    define(database)
+    stage.baseline("publish", count=HELD_KEYS, window=WINDOW)
+    with receiver(stage, database):
+        await_until(lambda: database.value("SELECT dead_lettered FROM acemq.consumers") == HELD_KEYS, 600)
+
+
+def per_message(stage, database, counter):
+    """The first messages only warm the processes up."""
+    def handle(count):
+        database.sql("TRUNCATE effects, acemq.idempotency RESTART IDENTITY")
+        stage.baseline("publish", count=count, window=WINDOW)
+        await_effects(database, count)
+        return counter.read_processes({pid for pid, in database.sql(COUNTED)}) / count
+
+    with receiver(stage, database):
+        handle(200)
+        return [handle(600)]
+
+
+def beside_held_keys(stage):
+    for name, is_plain in ("Extension", False), ("Plain install", True):
+        with own_database(stage, is_plain) as database:
+            hold_keys(stage, database)
+            database.sql("VACUUM ANALYZE")
+            if is_plain:  # as instructions.py explains
+                database.cluster.server_environment["LD_PRELOAD"] = build("slow_clock.so")
+            counter = Counter(database.cluster)
+            held = per_message(stage, database, counter)
+            database.sql("DELETE FROM acemq.dead_letter WHERE consumer = 'bench';"
+                         "SELECT acemq.consumer_drop('bench')")
+            database.sql("VACUUM FULL acemq.dead_letter")
+            define(database)
+            yield figure(f"{name}: A message beside {HELD_KEYS:,} held keys", "instructions", held,
+                         per_message(stage, database, counter))
 
 
 def one_key(stage, database, count):
