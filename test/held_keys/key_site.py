@@ -58,6 +58,8 @@ SETTINGS = {"synchronous_commit": "local"}
 LATER = Answer(409, "later", {"Retry-After": "1"})
 UNAVAILABLE = Answer(503, "no database", {"Retry-After": "1"})
 READ_COMMITTED = r"-c default_transaction_isolation=read\ committed"
+# Only a route can make its own work durable.  The relay records a 204 even on another primary.
+ROUTE_OPTIONS = READ_COMMITTED + " -c synchronous_commit=on"
 
 
 class Site:
@@ -100,12 +102,12 @@ class Site:
             try:
                 session = self.idle_sessions.pop()
             except IndexError:
-                session = self.db.connect(options=READ_COMMITTED)
+                session = self.db.connect(options=ROUTE_OPTIONS)
             answer = self.work(session, message)
             session.rollback()
             self.idle_sessions.append(session)
             return answer
-        except (psycopg2.OperationalError, psycopg2.InterfaceError):
+        except psycopg2.Error:
             return UNAVAILABLE
 
     @staticmethod
@@ -122,7 +124,7 @@ class Site:
                   (message["id"], payload, message["attempt"], message["key"]))
         except psycopg2.Error as error:
             if error.pgcode not in ("AQ100", "P0001"):
-                raise psycopg2.OperationalError from error
+                raise
             return Answer(422 if error.pgcode == "AQ100" else 500, "no")
         session.commit()
         return ACCEPTED
