@@ -150,16 +150,21 @@ is_postponement(const Answer *answer)
 	return answer->status == HTTP_TOO_MANY_REQUESTS;
 }
 
+/*
+ * If several relays share a limit, a long pause does not ensure that a message passes.  So one
+ * that is itself refused gets as many refusals again after its free outage, before it loses an attempt.
+ */
 static bool
-has_free_refusals(const JobHeader *job)
+has_free_refusals(const JobHeader *job, const Answer *answer)
 {
-	return job->refusals < FREE_REFUSALS;
+	return job->refusals < (job->repeats > 0 && answer_is_busy(answer) ? 2 * FREE_REFUSALS : FREE_REFUSALS);
 }
 
 bool
 judge_needs_checks(const JobHeader *job, const Answer *answer, SeriesEnd *ending)
 {
-	*ending = (SeriesEnd){.ends_when_busy = has_free_refusals(job), .ends_when_passed = is_postponement(answer)};
+	*ending =
+	    (SeriesEnd){.ends_when_busy = has_free_refusals(job, answer), .ends_when_passed = is_postponement(answer)};
 
 	/* No attempt is at stake in a postponement.  But the Retry-After of a maintenance page must not outlast the page. */
 	if (is_postponement(answer))
@@ -203,7 +208,7 @@ judge_unauthorized(Delivery *delivery, const Answer *answer)
 	const char *reason = http_describe(answer);
 
 	delivery->unauthorized_at = GetCurrentTimestamp();
-	if (others_pass && !has_free_refusals(&delivery->job))
+	if (others_pass && !has_free_refusals(&delivery->job, answer))
 		return (Judgement){VERDICT_RETRY, .reason = reason};
 	if (others_pass || is_first)
 		return (Judgement){VERDICT_REPEAT, .reason = reason, .delay_us = UNAUTHORIZED_DELAY_US, .slows = true};
@@ -225,7 +230,7 @@ judge_outage(const JobHeader *job, const Answer *answer, const Checks *checks)
 	const Answer *last_refusal = checks->failed > 0 ? &checks->failure : answer;
 	const char *reason = http_describe(answer);
 
-	if (answer_is_busy(last_refusal) && has_free_refusals(job))
+	if (answer_is_busy(last_refusal) && has_free_refusals(job, answer))
 	{
 		if (checks->failed > 0)
 			suspect(health, checks);

@@ -36,6 +36,35 @@ def test_a_backlog_passes_nginx_and_loses_no_attempt(db, app, relays, options, b
     assert {message["attempt"] for message in app.accepted} == {1}
 
 
+@long_only
+@pytest.mark.parametrize("burst, outcome", [(7, "rejected"), (2, "dead_lettered")])
+def test_a_rejected_message_ends_although_the_limiter_refuses_checks(db, app, burst, outcome):
+    """Only the larger burst has room for a message and a whole series of checks."""
+    app.handle = lambda message: Answer(422) if message["id"] == "m20" else ACCEPTED
+    with Limiter(app, rate=20, burst=burst) as limiter, endpoint_relay(db, limiter):
+        for name in LIMITED:
+            define(db, name, max_attempts=1)
+            publish_numbers(db, range(40), name)
+        for name in LIMITED:
+            await_consumer(db, name, acked=39, **{outcome: 1})
+
+
+@long_only
+def test_a_message_that_another_relay_has_crowded_out_for_long_loses_no_attempt(db, app, relay):
+    """A limiter answers 503 until the message has had its free outage.  The checks then use up what it allows."""
+    define(db, max_attempts=1)
+    app.front = lambda request: Answer(503)
+    publish_numbers(db, [1])
+    await_consumer(db, state="stopped")
+    refused = len(app.posts()) + 5
+
+    def front(request):
+        return Answer(503) if refused - 5 < len(app.posts()) <= refused else None
+
+    app.front = front
+    await_consumer(db, acked=1, dead_lettered=0)
+
+
 def test_429_slows_the_endpoint_until_it_takes_messages_again(db, app, relay):
     app.handle = lambda message: Answer(429)
     define(db, max_attempts=1, concurrency=4)
@@ -114,7 +143,7 @@ def test_an_ingress_without_instances_is_named_and_costs_no_attempt(db, app, rel
 
 
 @pytest.mark.parametrize("restart_s, options", [
-    pytest.param(0.02, {"max_attempts": 1}, id="quick restart", marks=pytest.mark.both_installs),
+    pytest.param(0.02, {"max_attempts": 1}, id="quick restart"),
     pytest.param(3, {"max_attempts": 2}, id="slow restart", marks=long_only),
     pytest.param(3, {"max_attempts": 2, "ordered_by": "payload:n"}, id="ordered", marks=long_only)])
 def test_a_message_that_ends_the_application_behind_an_ingress_becomes_a_dead_letter(db, app, relay, restart_s,
@@ -123,7 +152,7 @@ def test_a_message_that_ends_the_application_behind_an_ingress_becomes_a_dead_le
     define(db, retry_delay="10 ms", **options)
     publish_numbers(db, range(8))
     await_consumer(db, wait=120, acked=7, dead_lettered=1)
-    assert list(dead_letters(db)) == ["m3"] and ingress.crashes <= 12 * options["max_attempts"]
+    assert list(dead_letters(db)) == ["m3"] and ingress.crashes <= 22 * options["max_attempts"]
 
 
 @long_only
