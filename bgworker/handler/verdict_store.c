@@ -6,6 +6,7 @@
 
 #include "error_site.h"
 #include "handler_session.h"
+#include "host/encoding.h"
 #include "jobs/stream_position.h"
 #include "process_span.h"
 #include "saga/saga.h"
@@ -56,10 +57,11 @@ verdict_store_give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome 
                       const char *error)
 {
 	const Definition *consumer = attempt->consumer;
+	WireBytes id = attempt->message.id;
 
 	process_span_note_cause(attempt, cause);
 	if (consumer->is_stream && result->status == JOB_STOP_AT_MESSAGE)
-		stream_position_halt(&attempt->job->header, error);
+		stream_position_halt(&attempt->job->header, id.len > 0 ? header_bytes_to_text(id.data, id.len) : "", error);
 	else if (consumer->is_stream && !stream_position_advance(&attempt->job->header))
 		result->outcome = CONSUME_DUPLICATE;
 	else if (consumer->mode == MODE_SAGA &&

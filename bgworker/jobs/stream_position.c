@@ -180,12 +180,14 @@ stream_position_advance(const JobHeader *job)
 }
 
 void
-stream_position_halt(const JobHeader *job, const char *error)
+stream_position_halt(const JobHeader *job, const char *message_id, const char *error)
 {
-	static SavedPlan halt = {UPDATE_POSITION("error = $3", "true"), 3, {UUIDOID, INT8OID, TEXTOID}};
+	static SavedPlan halt = {UPDATE_POSITION("error = $3, failed_message_id = NULLIF($4, '')", "true"),
+	                         4,
+	                         {UUIDOID, INT8OID, TEXTOID, TEXTOID}};
 	char *text = psprintf("failed at offset " INT64_FORMAT ": %s", job->stream_offset, error);
 
-	(void) update_position(&halt, job, CStringGetTextDatum(text), (Datum) 0);
+	(void) update_position(&halt, job, CStringGetTextDatum(text), CStringGetTextDatum(message_id));
 }
 
 void

@@ -84,13 +84,17 @@ $$;
 COMMENT ON FUNCTION acemq._find_dead_letters IS
     'internal: the rows of find_message() that come from acemq.dead_letters and acemq.held_messages';
 
--- The message is in its queue, so only the problem names it, as core/verdict/stop.c has written that.
+-- A queue's message is named only by the problem, as core/verdict/stop.c has written that.
 CREATE OR REPLACE FUNCTION acemq._find_stops(id text)
 RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT $1, 'stopped', NULL::timestamptz, 'consumer ' || name, stopped ->> 'problem'
     FROM acemq.consumer WHERE starts_with(stopped ->> 'problem', format('failed at message "%s": ', $1))
+    UNION ALL
+    SELECT $1, 'stopped', NULL, 'consumer ' || c.name, p.error
+    FROM acemq.consumer c JOIN acemq.consumer_position p ON p.consumer = c.id
+    WHERE p.error IS NOT NULL AND p.failed_message_id = $1
 $$;
 COMMENT ON FUNCTION acemq._find_stops IS 'internal: the rows of find_message() for the consumers that have stopped at it';
 
