@@ -33,7 +33,8 @@ static SavedPlan select_consumers = {
     "  (SELECT max((step -> 'timeout_ms')::int8) FROM acemq.saga s, jsonb_array_elements(s.steps) step"
     "   WHERE c.mode = 'saga' AND c.name = 'saga:' || s.name" /* a local step has its own timeout */
     "   AND 'string' IN (jsonb_typeof(step -> 'action'), jsonb_typeof(step -> 'compensation'))))::int8,"
-    " c.moving_from[1] IS NOT NULL, (c.on_error IN ('stop', 'hold')) IS TRUE, c.idempotency_key::text"
+    " c.moving_from[1] IS NOT NULL, (c.on_error IN ('stop', 'hold')) IS TRUE, c.idempotency_key::text,"
+    " c.idempotency_scope::text"
     " FROM acemq.consumer c CROSS JOIN COALESCE(c.moving_from[1]::text, c.queue::text) q (name)"
     " LEFT JOIN acemq.consumer_position p ON p.consumer = c.id"
     " LEFT JOIN pg_roles r ON r.rolname = c.run_as"
@@ -63,7 +64,8 @@ enum
 	COL_TIMEOUT,
 	COL_MOVING,
 	COL_STOPS,
-	COL_KEY
+	COL_KEY,
+	COL_SCOPE
 };
 
 /* Not added with the consumer's row, because a restored dump brings its own. */
@@ -112,10 +114,11 @@ read_row(uint64 row, ConsumerSpec *definition)
 	if (ordered_by != NULL)
 	{
 		const char *key = spi_text(row, COL_KEY);
+		const char *scope = spi_text(row, COL_SCOPE);
 
 		definition->ordered_by = selector_parse(ordered_by);
 		definition->key = key != NULL ? selector_parse(key) : NULL;
-		definition->lane_rule = place_rule("extension", ordered_by);
+		definition->lane_rule = place_rule("extension", ordered_by, key != NULL ? key : "", scope != NULL ? scope : "");
 	}
 	definition->is_stream = spi_bool(row, COL_IS_STREAM);
 	definition->keeps_order = definition->is_stream || definition->ordered_by != NULL;

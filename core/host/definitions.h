@@ -47,7 +47,7 @@ typedef struct ConsumerSpec
 	bool keeps_order;     /* by key, or of a stream */
 	Selector *ordered_by; /* NULL: none; valid until the next successful definitions_read() */
 	Selector *key;        /* the same for an ordered consumer's idempotency key */
-	int32 lane_rule;      /* changes whenever ordered_by may give a message another hash; see place_rule() */
+	int32 lane_rule;      /* changes whenever a message may get another hash or key; see place_rule() */
 	bool is_stream;
 	StreamPosition position;
 	bool stops;                  /* instead of giving up on a message, unless that can hold its key */

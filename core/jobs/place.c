@@ -22,9 +22,9 @@
 #define MAX_SHOWN_PAYLOAD (1024 * 1024)
 
 int32
-place_rule(const char *host, const char *ordered_by)
+place_rule(const char *host, const char *ordered_by, const char *key, const char *scope)
 {
-	const char *rule = psprintf("%s %d %s", host, server_text_encoding(), ordered_by);
+	const char *rule = psprintf("%s %d %s\n%s\n%s", host, server_text_encoding(), ordered_by, key, scope);
 
 	/* Zero is for rows whose lane no receiver has computed. */
 	return (int32) hash_bytes_extended((const unsigned char *) rule, (int) strlen(rule), 0) | 1;
@@ -67,6 +67,20 @@ place_put_ordering_key(StringInfo json, const Selector *ordered_by, const Receiv
 {
 	if (ordered_by != NULL)
 		put_if_any(json, "ordering_key", selector_describe(ordered_by, message));
+}
+
+void
+place_put_key(StringInfo json, const Selector *key, const Received *message)
+{
+	Content content = {0};
+
+	if (selector_reads_payload(key))
+	{
+		content_open(message, &content);
+		content_parse(message, &content);
+	}
+	if (key != NULL)
+		put_if_any(json, "key", selector_key(key, message, &content));
 }
 
 static void
@@ -112,12 +126,8 @@ put_content(StringInfo json, StringInfo bytes, const Place *place)
 
 	if (place->request_key != NULL)
 		put_text(json, "key", place->request_key);
-	else if (place->key != NULL)
-	{
-		if (selector_reads_payload(place->key))
-			content_parse(message, &content);
-		put_if_any(json, "key", selector_key(place->key, message, &content));
-	}
+	else
+		place_put_key(json, place->key, message);
 	place_put_ordering_key(json, place->ordered_by, message);
 }
 

@@ -28,14 +28,20 @@ typedef struct Place
 	int sqlerrcode;
 } Place;
 
-/* ConsumerSpec.lane_rule.  The hosts hash some keys differently, so each passes a name of its own. */
-extern int32 place_rule(const char *host, const char *ordered_by);
+/*
+ * ConsumerSpec.lane_rule.  The hosts hash some keys differently, so each passes a name of its own.
+ * `key` and `scope` are the options for idempotency keys, which rows get anew when they are sorted.
+ */
+extern int32 place_rule(const char *host, const char *ordered_by, const char *key, const char *scope);
 
 /* Add a message to an array in a request of held_store_write(), and its binary values to `bytes`. */
 extern void place_put_message(StringInfo request, StringInfo bytes, const Place *place);
 
 /* Add the member ordering_key to an object, if the message has one. */
 extern void place_put_ordering_key(StringInfo json, const Selector *ordered_by, const Received *message);
+
+/* The same for the member key, which is its idempotency key without the scope. */
+extern void place_put_key(StringInfo json, const Selector *key, const Received *message);
 
 /* Copy.place of an ordered consumer's dead letter. */
 extern const char *place_of_dead_letter(const JobHeader *job, const Selector *ordered_by, const Received *message,

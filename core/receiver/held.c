@@ -13,6 +13,9 @@
  * unknown lane, and all later ones follow it there.  Those rows are sorted into their lanes
  * from the front.  One whose key stays unknown runs when no other key is held.
  *
+ * A fetch marks its rows as taken, which keeps a person from correcting or discarding them.
+ * So each row is reported when it leaves the memory, as finished or as returned.
+ *
  * A key takes about 100 bytes.  Of the rows, at most a prefetch is in memory.
  */
 #include "held.h"
@@ -38,7 +41,10 @@
 #define STOP_PROBLEM                                                                                                   \
 	"dead letters hold " CppAsString2(MAX_DEAD_LETTERS) " keys; fix the cause and call acemq.consumer_resume()"
 
-/* Finds the rows of a commit whose answer was lost, and the keys whose dead letter was deleted by other means. */
+/*
+ * Finds the rows of a commit whose answer was lost, and the keys whose dead letter was deleted by
+ * other means.  It also renews the marks of the taken rows, which last for two minutes.
+ */
 #define LIST_EVERY_MS 60000
 #define LIST_PAGE     2000
 
@@ -48,6 +54,13 @@
 #define LOCKED_RETRY_MS 250
 #define FAILED_RETRY_MS 2000
 
+/* A row cannot reach its queue's delivery limit.  A message that crashes its process is parked before this. */
+#define RETURNS_TO_STORE 8
+
+/* RabbitMQ takes back a delivery that is unacknowledged for 30 minutes, and would do so until its limit. */
+#define MAX_STUCK_MS   600000
+#define TRIAL_EVERY_MS 60000
+
 #define BATCH_BYTES    ((Size) 4 * 1024 * 1024)
 #define BATCH_MESSAGES 1000
 #define PAGE_GROWTH    4
@@ -55,14 +68,15 @@
 typedef struct HeldKey
 {
 	uint64 lane;
-	TimestampTz due; /* when to fetch its rows; DT_NOEND: not before something changes */
-	int64 after;     /* its rows up to this id are gone, so a fetch need not step over their index entries */
-	int loaded;      /* rows in the backlog */
-	int page;        /* how many to fetch; it starts small, because the first may fail again */
-	uint32 listing;  /* the last that has found it */
-	uint32 search;   /* the last for followers that has had to leave one of it out */
-	bool is_stale;   /* the loaded rows must not run */
-	bool is_ending;  /* they are its last, so new deliveries can wait for them in memory */
+	TimestampTz due;  /* when to fetch its rows; DT_NOEND: not before something changes */
+	int64 after;      /* its rows up to this id are gone, so a fetch need not step over their index entries */
+	int loaded;       /* rows in the backlog */
+	int page;         /* how many to fetch; it starts small, because the first may fail again */
+	uint32 listing;   /* the last that has found it */
+	uint32 search;    /* the last for followers that has had to leave one of it out */
+	bool is_stale;    /* the loaded rows must not run */
+	bool is_ending;   /* they are its last, so new deliveries can wait for them in memory */
+	bool awaits_rows; /* it is held only so that its deliveries become rows; a fetch would forget it */
 	bool has_dead_letter;
 } HeldKey;
 
@@ -87,12 +101,14 @@ struct Held
 	bool must_mark; /* Delivery.is_held is set for some, or may have to be */
 	uint32 search;
 	TimestampTz rest_until; /* after a failure of the store */
+	TimestampTz stuck_at;   /* see held_is_stuck() */
 
 	dlist_head loaded; /* by Delivery.subscription_node */
 	int nloaded;
 	Size loaded_bytes;
 	StringInfoData finished; /* the ids of the rows to delete, as the elements of a JSON array */
-	TimestampTz finished_since;
+	StringInfoData returned; /* the same for those that have left the memory without having had their turn */
+	TimestampTz unreported_since;
 };
 
 /* Deliveries from the broker that are to become rows. */
@@ -180,6 +196,28 @@ take_state(Held *held, HeldKey *key, const HeldRow *state)
 
 /* ---- requests ---- */
 
+static bool
+has_unreported(const Held *held)
+{
+	return held->finished.len > 0 || held->returned.len > 0;
+}
+
+/* Add a row to Held.finished or Held.returned. */
+static void
+report_row(Held *held, StringInfo list, int64 id, StepClock *clock)
+{
+	if (!has_unreported(held))
+		held->unreported_since = clock->now;
+	put_int(list, NULL, id);
+}
+
+static void
+forget_reported(Held *held)
+{
+	resetStringInfo(&held->finished);
+	resetStringInfo(&held->returned);
+}
+
 /* Each request deletes the finished rows first, so that none is fetched again or taken for an original. */
 static StringInfo
 begin_request(const Held *held)
@@ -189,6 +227,10 @@ begin_request(const Held *held)
 	put(request, NULL, "{");
 	if (held->finished.len > 0)
 		put(request, "finished", psprintf("[%s]", held->finished.data));
+
+	/* Another process may have taken them by now. */
+	if (held->returned.len > 0 && !held->definition->standby)
+		put(request, "returned", psprintf("[%s]", held->returned.data));
 	return request;
 }
 
@@ -216,7 +258,7 @@ read_rows(Held *held, StringInfo request, HeldRows *found, StepClock *clock)
 	appendStringInfoChar(request, '}');
 	result = held_store_read(&held->definition->id, request->data, found, &error);
 	if (result == STORE_DONE)
-		resetStringInfo(&held->finished);
+		forget_reported(held);
 	return end_request(held, result, error, clock);
 }
 
@@ -250,6 +292,7 @@ held_create(Backlog *backlog, const ConsumerSpec *definition, Pacing *pacing, Co
 	held->keys = hash_create("acemq held keys", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	dlist_init(&held->loaded);
 	initStringInfo(&held->finished);
+	initStringInfo(&held->returned);
 	restart_listing(held, 0);
 	MemoryContextSwitchTo(caller);
 	return held;
@@ -258,14 +301,23 @@ held_create(Backlog *backlog, const ConsumerSpec *definition, Pacing *pacing, Co
 void
 held_free(Held *held)
 {
-	/* If this fails, the rows come again, like deliveries whose acknowledgement was lost. */
-	if (held->finished.len > 0)
-		(void) read_rows(held, begin_request(held), &(HeldRows){0}, &(StepClock){.now = GetCurrentTimestamp()});
+	StepClock clock = {.now = GetCurrentTimestamp()};
+
 	while (!dlist_is_empty(&held->loaded))
-		delivery_free(dlist_container(Delivery, subscription_node, dlist_pop_head_node(&held->loaded)));
+	{
+		Delivery *delivery = dlist_container(Delivery, subscription_node, dlist_pop_head_node(&held->loaded));
+
+		report_row(held, &held->returned, delivery->job.row, &clock);
+		delivery_free(delivery);
+	}
+
+	/* If this fails, the finished rows come again, like deliveries whose acknowledgement was lost. */
+	if (has_unreported(held))
+		(void) read_rows(held, begin_request(held), &(HeldRows){0}, &clock);
 	timetable_clear(&held->timetable);
 	hash_destroy(held->keys);
 	pfree(held->finished.data);
+	pfree(held->returned.data);
 	pfree(held);
 }
 
@@ -342,9 +394,7 @@ held_take_finished(Held *held, Delivery *delivery, JobStatus status, StepClock *
 	{
 		HeldKey *key = find_key(held, delivery->job.lane);
 
-		if (held->finished.len == 0)
-			held->finished_since = clock->now;
-		put_int(&held->finished, NULL, delivery->job.row);
+		report_row(held, &held->finished, delivery->job.row, clock);
 		key->after = key->is_stale ? 0 : delivery->job.row;
 	}
 	unload(held, delivery, clock);
@@ -374,6 +424,7 @@ mark_deliveries(Held *held, StepClock *clock)
 		if (delivery->job.row != 0 && delivery->is_held && delivery->process == NULL)
 		{
 			backlog_remove(held->backlog, delivery);
+			report_row(held, &held->returned, delivery->job.row, clock);
 			unload(held, delivery, clock);
 		}
 	}
@@ -405,6 +456,20 @@ end_listing(Held *held, StepClock *clock)
 		restart_listing(held, TimestampTzPlusMilliseconds(clock->now, LIST_EVERY_MS));
 }
 
+/* The first page of a listing also puts the consumer's rows in order. */
+static void
+put_upkeep(Held *held, StringInfo request)
+{
+	dlist_iter iter;
+
+	if (held->definition->ordered_by != NULL)
+		put_int(request, "rule", held->definition->lane_rule);
+	put(request, "kept", "[");
+	dlist_foreach (iter, &held->loaded)
+		put_int(request, NULL, dlist_container(Delivery, subscription_node, iter.cur)->job.row);
+	appendStringInfoChar(request, ']');
+}
+
 static void
 list_page(Held *held, StepClock *clock)
 {
@@ -414,8 +479,8 @@ list_page(Held *held, StepClock *clock)
 	put_int(request, "list", LIST_PAGE);
 	if (held->list_start != PG_INT64_MIN)
 		put_int(request, "start", held->list_start);
-	else if (held->definition->ordered_by != NULL)
-		put_int(request, "rule", held->definition->lane_rule);
+	else
+		put_upkeep(held, request);
 	if (!read_rows(held, request, &found, clock))
 		return;
 
@@ -488,8 +553,9 @@ take_page(Held *held, HeldKey *key, const HeldRow *rows, int count)
 
 /* Add a row to a request if its key is known, and return its lane. */
 static uint64
-put_sorted_row(StringInfo request, const Selector *ordered_by, const HeldRow *row)
+put_sorted_row(StringInfo request, const ConsumerSpec *definition, const HeldRow *row)
 {
+	const Selector *ordered_by = definition->ordered_by;
 	Received message;
 	uint64 lane;
 
@@ -503,6 +569,7 @@ put_sorted_row(StringInfo request, const Selector *ordered_by, const HeldRow *ro
 	put_int(request, "id", row->id);
 	put_int(request, "lane", (int64) lane);
 	place_put_ordering_key(request, ordered_by, &message);
+	place_put_key(request, definition->key, &message);
 	appendStringInfoChar(request, '}');
 	return lane;
 }
@@ -520,8 +587,7 @@ write_lanes(void *arg)
 	put(request, "sorted", "[");
 	for (; sorting->known < sorting->count; sorting->known++)
 	{
-		sorting->lanes[sorting->known] =
-		    put_sorted_row(request, definition->ordered_by, &sorting->rows[sorting->known]);
+		sorting->lanes[sorting->known] = put_sorted_row(request, definition, &sorting->rows[sorting->known]);
 		if (sorting->lanes[sorting->known] == UNKNOWN_LANE)
 			break;
 		MemoryContextReset(scratch);
@@ -565,6 +631,10 @@ take_unknown_page(Held *held, HeldKey *key, const HeldRow *rows, int count, Step
 		if (rows[0].wait_us > 0)
 			fetch_by(held, key, clock->now + rows[0].wait_us);
 	}
+
+	/* Of this lane, a fetch takes only the first row. */
+	if (key->loaded == 0)
+		report_row(held, &held->returned, rows[0].id, clock);
 }
 
 /* The unknown lane comes last, because sorting adds rows to the others. */
@@ -625,18 +695,23 @@ room_for_rows(const Held *held)
 	return 2 * room >= most && held->loaded_bytes < BATCH_BYTES ? room : 0;
 }
 
+static bool
+must_report(const Held *held, StepClock *clock)
+{
+	return has_unreported(held) && step_elapsed(clock, held->unreported_since, DELETE_AFTER_MS);
+}
+
 /* Delete the finished rows, and load those that are due. */
 static void
 fetch(Held *held, StepClock *clock)
 {
 	int room = room_for_rows(held);
-	bool must_delete = held->finished.len > 0 && step_elapsed(clock, held->finished_since, DELETE_AFTER_MS);
 	HeldKey *chosen[BATCH_MESSAGES];
 	StringInfo request;
 	HeldRows found;
 	int nchosen;
 
-	if (!must_delete && (room == 0 || !step_reached(clock, timetable_next(&held->timetable))))
+	if (!must_report(held, clock) && (room == 0 || !step_reached(clock, timetable_next(&held->timetable))))
 		return;
 	request = begin_request(held);
 	nchosen = put_due_keys(held, request, chosen, room, clock);
@@ -650,6 +725,25 @@ fetch(Held *held, StepClock *clock)
 }
 
 /* ---- into the table ---- */
+
+/* Hold the keys of the deliveries that have returned to their queue too often. */
+static void
+hold_returned(Held *held)
+{
+	int count;
+	Delivery **returned = backlog_returned(held->backlog, RETURNS_TO_STORE, &count);
+
+	for (int i = 0; i < count; i++)
+	{
+		uint64 lane = returned[i]->job.lane;
+		HeldKey *key = find_key(held, lane);
+
+		if (key != NULL)
+			key->is_ending = false;
+		else if (lane != BACKLOG_NO_KEY)
+			hold_key(held, lane)->awaits_rows = true;
+	}
+}
 
 /* Choose the deliveries of held keys, in their order.  One that must stay keeps the later ones of its key back. */
 static void
@@ -737,9 +831,16 @@ append_followers(Held *held, StepClock *clock)
 		(void) doubt_key(held, UNKNOWN_LANE, clock);
 	if (!transact(held, write_followers, &followers, "holding messages", clock))
 		return;
-	resetStringInfo(&held->finished);
+	forget_reported(held);
 	for (int i = 0; i < followers.count; i++)
 	{
+		HeldKey *key = find_key(held, followers.deliveries[i]->job.lane);
+
+		if (key != NULL && key->awaits_rows)
+		{
+			key->awaits_rows = false;
+			fetch_by(held, key, clock->now);
+		}
 		backlog_remove(held->backlog, followers.deliveries[i]);
 		subscription_finish(followers.deliveries[i], clock);
 	}
@@ -777,11 +878,56 @@ held_step(Held *held, StepClock *clock)
 	}
 	if (held->count > 0 && step_reached(clock, held->rest_until))
 		fetch(held, clock);
+	hold_returned(held);
 	if (held->must_mark)
 		mark_deliveries(held, clock);
 	if (held->must_mark && step_reached(clock, held->rest_until))
 		append_followers(held, clock);
 	return HELD_READY;
+}
+
+/* The change of the consumer's row has made the loaded rows stale. */
+void
+held_rest(Held *held, StepClock *clock)
+{
+	if (held->must_mark)
+		mark_deliveries(held, clock);
+	if (must_report(held, clock) && step_reached(clock, held->rest_until))
+		(void) read_rows(held, begin_request(held), &(HeldRows){0}, clock);
+}
+
+/* For consumer_store_transact(). */
+static void
+write_trial(void *id)
+{
+	held_store_write(id, "{\"trial\": true}", wire_bytes(""));
+}
+
+bool
+held_can_store(const ConsumerSpec *definition)
+{
+	pg_uuid_t id = definition->id;
+	const char *error;
+
+	return consumer_store_transact(write_trial, &id, "trying to hold a message", &error) == STORE_DONE;
+}
+
+/* A delivery may also wait for slow handlers.  Only a trial tells that from a verdict that cannot be stored. */
+bool
+held_is_stuck(Held *held, StepClock *clock)
+{
+	Delivery *oldest;
+
+	if (held->definition->ordered_by == NULL || held->definition->is_stream || !step_reached(clock, held->stuck_at))
+		return false;
+	oldest = backlog_next(held->backlog, NULL);
+	while (oldest != NULL && oldest->job.row != 0)
+		oldest = backlog_next(held->backlog, oldest);
+	held->stuck_at = TimestampTzPlusMilliseconds(oldest != NULL ? oldest->job.received_at : clock->now, MAX_STUCK_MS);
+	if (!step_reached(clock, held->stuck_at))
+		return false;
+	held->stuck_at = TimestampTzPlusMilliseconds(clock->now, TRIAL_EVERY_MS);
+	return clock->now < held->rest_until || !held_can_store(held->definition);
 }
 
 const char *

@@ -36,6 +36,14 @@ extern void held_take_finished(Held *held, Delivery *delivery, JobStatus status,
 /* Store and fetch messages.  Call it before each backlog_dispatch(), while the consumer is subscribed. */
 [[nodiscard]] extern HeldState held_step(Held *held, StepClock *clock);
 
+/* Call this instead while the consumer is subscribed, but paused or stopped. */
+extern void held_rest(Held *held, StepClock *clock);
+
+/* After held_step(): must the deliveries return to their queue, because for too long none could become a row? */
+extern bool held_is_stuck(Held *held, StepClock *clock);
+/* Could a row be written now? */
+extern bool held_can_store(const ConsumerSpec *definition);
+
 /* Why all keys wait, or NULL. */
 extern const char *held_problem(const Held *held);
 

@@ -44,6 +44,9 @@
 #define STREAM_IDLE_MS   10000 /* see renew_if_idle() */
 #define RENEWAL_MS       2000  /* one that takes longer shows in the consumer's state */
 
+#define STUCK_PROBLEM                                                                                                  \
+	"for over ten minutes it could not write to acemq.dead_letter, so its messages wait in their queue"
+
 /* This much of a consumer's backlog stays in memory even if others have used up the budget. */
 #define RESERVED_BYTES ((Size) 64 * 1024)
 
@@ -75,6 +78,8 @@ struct Intake
 	bool refused;    /* by the broker, for the first time; see intake_take_refusal() */
 	bool absorbed;   /* the last result was an absorbed error, so the next is of the call that had it */
 	bool taken_back; /* the latest interruption was that the broker ended a subscription */
+
+	bool is_stuck; /* it has returned its deliveries for held_is_stuck() */
 
 	bool outdated;    /* see await_definition() */
 	int32 near_stops; /* see JobHeader.failures */
@@ -517,6 +522,19 @@ may_start(const Intake *intake, const Conditions *conditions, StepClock *clock)
 	return intake->definition.ordered_by == NULL || step_elapsed(clock, conditions->resumed_at, RECOVERY_MS);
 }
 
+/* Each subscription of a consumer that is stuck would count toward the delivery limit. */
+static bool
+is_still_stuck(Intake *intake, StepClock *clock)
+{
+	intake->is_stuck = intake->is_stuck && !held_can_store(&intake->definition);
+	if (intake->is_stuck)
+	{
+		stop(intake, STUCK_PROBLEM, clock);
+		step_again_in(clock, 0);
+	}
+	return intake->is_stuck;
+}
+
 /*
  * The broker may not have noticed yet that our previous connection is dead.  It
  * would then send us the messages behind those that it still holds for that
@@ -855,7 +873,10 @@ advance_held(Intake *intake, StepClock *clock)
 
 	if (state == HELD_STOPPED)
 		await_definition(intake, clock);
-	return state == HELD_READY;
+	intake->is_stuck = held_is_stuck(intake->held, clock);
+	if (intake->is_stuck)
+		stop(intake, STUCK_PROBLEM, clock);
+	return state == HELD_READY && !intake->is_stuck;
 }
 
 void
@@ -871,6 +892,8 @@ intake_dispatch(Intake *intake, const Conditions *conditions, StepClock *clock)
 	else if (redelivery_replace(&intake->redelivery, intake->backlog, &intake->definition,
 	                            intake->phase == PHASE_DRAINING, &intake->status, clock))
 		await_definition(intake, clock);
+	if (intake->phase == PHASE_CONSUMING && awaits_resume(intake))
+		held_rest(intake->held, clock);
 	if ((intake->phase != PHASE_CHECKING && intake->phase != PHASE_CONSUMING) || awaits_resume(intake) ||
 	    intake->outdated || redelivery_is_busy(&intake->redelivery))
 		return;
@@ -902,7 +925,7 @@ intake_advance(Intake *intake, const Conditions *conditions, StepClock *clock)
 		case PHASE_IDLE:
 			if (intake->definition.standby)
 				prefetch_forget(&intake->lowering);
-			if (may_start(intake, conditions, clock))
+			if (may_start(intake, conditions, clock) && !is_still_stuck(intake, clock))
 				enter(intake, PHASE_REREADING, clock);
 			break;
 		case PHASE_PREFLIGHT:

@@ -12,6 +12,8 @@
  * matters, the consumer avoids returns by keeping its messages, and as a last resort
  * parks them.  A consumer that is to stop instead of giving up then stops as well, so
  * that later messages do not take effect in their place unless a person says so.
+ *
+ * A message with an ordering key hardly gets that far, because held.c stores it in its place.
  */
 #include "redelivery.h"
 
@@ -144,10 +146,18 @@ is_last_chance(Delivery *delivery)
 	return delivery->returns >= RETURNS_LAST_CHANCE;
 }
 
+static bool
+will_become_row(const ConsumerSpec *definition, const Delivery *delivery, bool draining)
+{
+	return delivery->job.lane != BACKLOG_NO_KEY && !definition->is_stream && !draining && !definition->paused &&
+	       !definition->halted;
+}
+
 /* As many deliveries with so many returns as one transaction should copy. */
 static Batch
-choose(Backlog *backlog, const ConsumerSpec *definition, int min_returns)
+choose(Backlog *backlog, const ConsumerSpec *definition, bool draining)
 {
+	int min_returns = draining ? RETURNS_BEFORE_REQUEUE : RETURNS_ON_ARRIVAL;
 	int candidates;
 	Batch batch = {definition, backlog_returned(backlog, min_returns, &candidates)};
 	Size bytes = 0;
@@ -156,7 +166,7 @@ choose(Backlog *backlog, const ConsumerSpec *definition, int min_returns)
 	{
 		Delivery *delivery = batch.deliveries[i];
 
-		if (subscription_is_open(delivery->subscription) &&
+		if (subscription_is_open(delivery->subscription) && !will_become_row(definition, delivery, draining) &&
 		    (may_rejoin_queue(definition, delivery) || is_last_chance(delivery)))
 		{
 			batch.deliveries[batch.count++] = delivery;
@@ -177,7 +187,7 @@ redelivery_replace(Redelivery *redelivery, Backlog *backlog, const ConsumerSpec 
 
 	redelivery->busy = false;
 	if (step_reached(clock, redelivery->replace_at))
-		batch = choose(backlog, definition, draining ? RETURNS_BEFORE_REQUEUE : RETURNS_ON_ARRIVAL);
+		batch = choose(backlog, definition, draining);
 	if (batch.count == 0)
 		return false;
 

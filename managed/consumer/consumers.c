@@ -187,7 +187,7 @@ read_spec(const WireTable *row, const Definition *handler, ConsumerSpec *spec)
 	{
 		spec->ordered_by = selector_parse(handler->ordered_by);
 		spec->key = handler->key;
-		spec->lane_rule = place_rule(PROGRAM_NAME, handler->ordered_by);
+		spec->lane_rule = place_rule(PROGRAM_NAME, handler->ordered_by, handler->key_text, handler->scope);
 	}
 	for (int i = 0; i < UUID_LEN; i++, digits += 2 + (digits[2] == '-'))
 		spec->id.data[i] = strtol(pnstrdup(digits, 2), NULL, 16);

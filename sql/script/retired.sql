@@ -94,8 +94,10 @@ AS $$
         '_state_stamp(text, text, text, text, boolean, boolean)',
         '_state_take_over(acemq._state_target, text[])',
         '_state_trigger_changes(text, jsonb)',
+        '_test_key(text, acemq.message)',
         '_test_mark_key(text, text)',
         '_test_record_key(text)',
+        '_test_request(text, acemq.message)',
         '_test_set_aside(bigint, acemq.consumer, acemq.message, boolean, text, text)',
         '_topology_definitions()'
     ]), to_regclass('acemq.settings') IS NULL

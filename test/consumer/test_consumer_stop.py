@@ -165,7 +165,7 @@ def test_many_skips_do_not_cost_the_later_messages_their_place(db):
 
 
 @pytest.mark.long_only
-def test_at_the_delivery_limit_it_parks_and_stays_stopped(db):
+def test_at_the_delivery_limit_it_parks_messages_without_a_key_and_stays_stopped(db):
     prepare(db, 3, [], **QUORUM)
     for _ in range(19):
         with db.vhost.channel() as channel:
@@ -173,7 +173,7 @@ def test_at_the_delivery_limit_it_parks_and_stays_stopped(db):
                 eventually(lambda channel=channel: channel.basic_get("q")[0])
         eventually(lambda: db.vhost.count("q") == 3)
     publish_numbers(db, [4])
-    define(db, **ORDERED)
+    define(db, **ORDERED | {"ordered_by": "header:missing"})
     assert "delivery limit" in await_consumer(db, state="stopped", parked=3)["problem"]
     assert dead(db) == [1, 2, 3] and numbers(db) == []
     call(db, "consumer_resume", "q")
@@ -247,7 +247,10 @@ def test_a_stream_reader_has_stop_after_and_skip_too(db):
     prepare(db, 5, [2, 3], x_queue_type="stream")
     define(db, stream_offset="first", stop_after=2)
     await_consumer(db, state="stopped", problem='failed at offset 2: exhausted 1 attempt: a "bug"')
+    stops = "SELECT place, detail FROM acemq.find_message('m3') WHERE state = 'stopped'"
+    assert db.sql(stops) == [("consumer q", 'failed at offset 2: exhausted 1 attempt: a "bug"')]
     call(db, "consumer_skip", "q")
+    assert db.sql(stops) == []
     assert await_numbers(db, 3) == [1, 4, 5] and dead(db) == [2, 3] and calls(db) == 5
 
 

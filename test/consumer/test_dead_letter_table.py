@@ -227,7 +227,7 @@ def test_a_message_that_the_queue_would_drop_next_is_a_row(db):
     for _ in range(19):
         with db.vhost.channel() as channel:
             await_until(lambda: channel.basic_get("q")[0], WAIT)
-    consume_to_table(db, "", declare=False, on_error="dead_letter", ordered_by="routing_key")
+    consume_to_table(db, "", declare=False, on_error="dead_letter", ordered_by="header:key")
     row, = await_rows(db, 1)
     assert (row["kind"], row["payload"]) == ("parked", {"n": 1}) and "interrupted so often" in row["error"]
     assert db.value(RETRY_ALL) == 1 and await_effects(db, 1)[0]["id"] == "m1"

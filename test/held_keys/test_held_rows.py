@@ -298,3 +298,17 @@ def test_the_default_and_what_hold_needs(db):
     assert db.sql("SELECT on_error, dead_letters FROM acemq.consumer") == [("hold", "table")]
     call(db, "consumer_alter", "q", ordered_by="none")
     assert db.sql("SELECT on_error, dead_letters FROM acemq.consumer") == [(None, "table")]
+
+
+@pytest.mark.long_only
+def test_a_request_of_a_saga_that_has_waited_in_a_row_holds_nothing_either(db):
+    start(db, [0, 1], max_attempts=2, retry_delay="10 ms")
+    send(db, "a")
+    eventually(lambda: rows(db) == [("m0", "dead_lettered")])
+    send(db, "a", 1, headers={"acemq-reply-to": "acemq.saga.trip"})
+    send(db, "a", 2)
+    await_rows(db, 3)
+    db.sql("DELETE FROM bad WHERE n = 0; SELECT acemq.consumer_resume('q')")
+    await_end(db, [0, 2])
+    assert db.sql("SELECT message_id, ordering_key, acemq.dead_letter_retry(id) FROM acemq.dead_letters") == [
+        ("m1", None, False)]

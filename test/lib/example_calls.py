@@ -359,7 +359,7 @@ EXAMPLES = {
     "_test_prepare": call("current_user", "'c'"),
     "_test_read": call("{due}", "'q'", "true"),
     "_test_remove": call("{due}"),
-    "_test_request": call("'c'", MESSAGE),
+    "_test_requests": call("'c'", f"ARRAY[{MESSAGE}]"),
     "_test_run_as": call("current_user", "'public'", "'SELECT 1'", MESSAGE, "NULL", "NULL", "NULL", "NULL"),
     "_test_saga_failed": call("{run} || ':1'", "'test'", "true"),
     "_test_saga_handle": call(MESSAGE),

@@ -51,7 +51,7 @@ def test_only_a_dead_letter_makes_a_key_loud(db):
     assert consumer(db)["problem"].startswith("2 dead letters hold their keys, such as dead letter")
     fix(db)
     db.sql(*statements(db, "held keys"))
-    await_handled(db, "1a 1b 4a 5a")
+    await_handled(db, "1a 1b 2a 2b 4a 5a")
     await_clean_doctor(db)
 
 

@@ -72,7 +72,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_tester
               ARRAY['test_messages', 'test_reset', 'test_drain', 'test_reply', '_test_drain', '_test_advance', '_test_due',
                     '_test_take', '_test_deliver', '_test_read', '_test_prepare', '_test_hold', '_test_admit', '_test_execute',
                     '_test_run_as', '_test_defer_again', '_test_forward', '_test_fail', '_test_saga_failed', '_test_remove', '_test_saga_handle',
-                    'test_queue', '_test_arrivals', 'test_requests', '_test_request', '_test_endpoint_queue',
+                    'test_queue', '_test_arrivals', 'test_requests', '_test_requests', '_test_endpoint_queue',
                     'accept', 'retry', 'postpone', 'reject', 'park', 'make_message', 'version'], 'the set tester');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_stores'$$,
               ARRAY['idempotency_claim', 'idempotency_first_time', 'idempotency_confirm', 'idempotency_forget', 'idempotency_confirmed',

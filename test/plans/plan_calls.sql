@@ -184,15 +184,16 @@ SELECT acemq.avro_decode(acemq.avro_encode('s', '1'), 's', 1), acemq.avro_bundle
 INSERT INTO acemq.dead_letter (id, attempts, consumer_id, consumer, run_as, queue, kind, headers, properties, body, lane)
 VALUES (0, 0, gen_random_uuid(), 'dropped', 'postgres', 'holding', 'held', '{}', '\x0000', '1', 7);
 SELECT acemq.consumer_define('holding', 'holding', 'work', '{"ordered_by": "id"}');
-SELECT acemq._held_read(id, '{"list": 10, "rule": 1}', '') FROM acemq.consumer WHERE name = 'holding';
-SELECT acemq._held_write(id, '{"sorted": [{"id": 0, "lane": 7}], "failed": [{"id": 0, "attempts": 1}],
+SELECT acemq._held_read(id, '{"list": 10, "rule": 1, "kept": [0]}', '') FROM acemq.consumer WHERE name = 'holding';
+SELECT acemq._held_write(id, '{"sorted": [{"id": 0, "lane": 7}], "failed": [{"id": 0, "attempts": 1}], "trial": true,
                                "appended": [{"lane": 7, "key": "k", "properties": [0, 2], "body": [2, 1]}]}',
                          '\x000031', '')
 FROM acemq.consumer WHERE name = 'holding';
 SELECT acemq._dead_letter_add(id, 'parked', acemq.make_message('1'), 'why', NULL, NULL, '\x0000', '1', NULL,
                               '{"id": 0, "lane": 7}')
 FROM acemq.consumer WHERE name = 'holding';
-SELECT acemq._held_read(id, '{"finished": [0], "fetch": [[7, 10, 0]]}', '') FROM acemq.consumer WHERE name = 'holding';
+SELECT acemq._held_read(id, '{"finished": [0], "returned": [0], "fetch": [[7, 10, 0]]}', '')
+FROM acemq.consumer WHERE name = 'holding';
 -- == held_key
 :holder; UPDATE acemq.consumer SET stopped = '{}' WHERE name = 'rows';
 SELECT problem FROM acemq.consumers;

@@ -201,10 +201,10 @@ def test_a_copy_replaces_a_message_whose_handler_is_busy(db):
     assert sorted(await_numbers(db, 3)) == [0, 1, 2]
 
 
-def test_an_ordered_consumer_parks_what_the_queue_would_drop_next(db):
+def test_an_ordered_consumer_parks_what_the_queue_would_drop_next_if_it_has_no_key(db):
     limited_queue(db, 3)
     lose_connections(db, 3, 19)
-    consume(db, declare=False, on_error="dead_letter", ordered_by="routing_key")
+    consume(db, declare=False, on_error="dead_letter", ordered_by="header:key")
     parked = db.vhost.drain("q.parked", 3, WAIT)
     assert sorted(message.properties.message_id for message in parked) == ["m0", "m1", "m2"]
     assert "interrupted so often" in parked[0].headers["x-acemq-error"]

@@ -312,7 +312,8 @@ COMMENT ON FUNCTION acemq._consumer_pause IS 'internal: consumer_pause() on beha
 CREATE OR REPLACE FUNCTION acemq._consumer_resume(caller acemq._caller, name text) RETURNS void
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT acemq._resume_held_keys(acemq._consumer_for_update(caller, name, or_operator => true));
+    SELECT acemq._resume_held_keys(c), acemq._resume_copies(c)
+    FROM acemq._consumer_for_update(caller, name, or_operator => true) c;
     UPDATE acemq.consumer SET paused = false, stopped = NULL WHERE name = $2 COLLATE "C";
 $$;
 COMMENT ON FUNCTION acemq._consumer_resume IS 'internal: consumer_resume() on behalf of the caller';

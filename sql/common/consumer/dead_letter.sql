@@ -32,6 +32,7 @@ COMMENT ON FUNCTION acemq._dead_letter_hold_key IS
 
 -- A row that is locked is being retried or discarded.  One of an earlier consumer of this name may be another role's.
 -- One of another type is another event under the same id: see message_keys.sql.
+-- A key that an earlier idempotency_key has made may be equal only by chance.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_settle(consumer text, keys text[]) RETURNS void
     LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
@@ -45,6 +46,7 @@ BEGIN
             SELECT d.id FROM acemq.dead_letter d, acemq.consumer c
             WHERE key = ANY (keys) AND c.name = $1 COLLATE "C"
               AND (d.consumer = $1 AND (d.consumer_id = c.id OR d.run_as = c.run_as)) IS TRUE
+              AND (d.key_selector = c.idempotency_key) IS NOT FALSE
               AND acemq._id_conflict(marks ->> key, d.type) IS NULL
             FOR UPDATE OF d SKIP LOCKED));
     END IF;
@@ -90,7 +92,7 @@ BEGIN
     -- This comes first, or the row would count as its own duplicate.  One that is gone has been discarded.
     IF former_id IS NOT NULL THEN
         DELETE FROM acemq.dead_letter d WHERE d.id = former_id AND (d.consumer_id = c.id AND d.lane IS NOT NULL) IS TRUE
-        RETURNING coalesce(key, d.key) INTO former_key;
+        RETURNING coalesce(key, acemq._current_key(d)) INTO former_key;
         IF NOT FOUND THEN
             RETURN true;
         END IF;
@@ -127,12 +129,12 @@ BEGIN
     LOOP
         INSERT INTO acemq.dead_letter (id, consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, attempts,
                                        error, error_code, error_context, headers, payload, properties, body, key, claim, claimed_body,
-                                       lane, lane_rule, ordering_key, received_at)
+                                       lane, lane_rule, ordering_key, received_at, key_scope, key_selector)
         VALUES (coalesce(former_id, nextval('acemq.dead_letter_id_seq')),
                 c.id, c.name, c.run_as, coalesce(m.queue, c.queue), kind, m.id, m.correlation_id, m.type, m.attempt,
                 error, error_code, error_context, coalesce(m.headers, '{}'), m.payload, properties, body, key, claim, claimed_body,
                 lane, coalesce((place -> 'lane_rule')::integer, 0), place ->> 'ordering_key',
-                acemq._held_time((place -> 'received')::bigint))
+                acemq._held_time((place -> 'received')::bigint), c.idempotency_scope, c.idempotency_key)
         ON CONFLICT (id) DO NOTHING;
         IF FOUND THEN
             RETURN true;

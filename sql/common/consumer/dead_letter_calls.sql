@@ -120,6 +120,9 @@ BEGIN
             hint => 'Remove it with acemq.dead_letter_discard().  acemq.saga_retry() repeats a failed compensation.');
         RETURN false;
     END IF;
+    IF payload IS NOT NULL THEN
+        PERFORM acemq._await_taken_row(id);
+    END IF;
     d := acemq._dead_letter_take(caller, id);
     IF d.id IS NULL THEN
         RETURN false;
@@ -129,7 +132,9 @@ BEGIN
         queue := acemq._dead_letter_destination(caller, d);
     END IF;
     IF payload IS NOT NULL THEN
-        IF d.kind = 'held' AND acemq._has_had_its_turn(d) THEN
+        -- The consumer drops it as a duplicate, and its key goes on.
+        IF d.lane IS NOT NULL AND acemq._has_had_its_turn(d) THEN
+            PERFORM acemq._retry_in_place(d);
             RETURN false;
         END IF;
         d := acemq._dead_letter_corrected(caller, d, payload);
@@ -139,7 +144,7 @@ BEGIN
         PERFORM acemq._retry_in_place(d);
         RETURN true;
     ELSIF strpos(d.error, acemq._error_text('discarded')) > 0 THEN
-        PERFORM acemq._unmark_discarded(d.key);
+        PERFORM acemq._unmark_discarded(acemq._current_key(d));
     END IF;
     PERFORM acemq._outbox_add_copy(queue, d.message_id, acemq._retry_properties(d), d.body);
     RETURN true;
@@ -155,17 +160,18 @@ CREATE OR REPLACE FUNCTION acemq._dead_letter_discard(caller acemq._caller, id b
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
-    d constant acemq.dead_letter := acemq._dead_letter_take(caller, id);
+    d acemq.dead_letter;
+    is_too_late boolean;
 BEGIN
+    PERFORM acemq._await_taken_row(id);
+    d := acemq._dead_letter_take(caller, id);
     IF d.lane IS NULL THEN
         RETURN d.id IS NOT NULL;
     END IF;
+    is_too_late := acemq._has_had_its_turn(d);
     DELETE FROM acemq.dead_letter r WHERE r.id = d.id;
-    IF d.kind = 'held' AND acemq._has_had_its_turn(d) THEN
-        RETURN false;
-    END IF;
-    PERFORM acemq._mark_discarded(d.key, d.body);
-    RETURN true;
+    PERFORM acemq._mark_discarded(acemq._current_key(d), d.body) WHERE NOT is_too_late;
+    RETURN NOT is_too_late;
 END $$;
 COMMENT ON FUNCTION acemq._dead_letter_discard IS 'internal: dead_letter_discard() on behalf of the caller';
 

@@ -7,7 +7,10 @@
 --
 -- The lane -1 has the rows whose key is not known.  They come after all others, and the receiver
 -- sorts them into their lanes.  It also does that with all rows if one has another `lane_rule` than
--- its own, as after a change of ordered_by or a move to the other install.
+-- its own, as after a change of ordered_by or a move to the other install.  Sorting also renews a
+-- row's idempotency `key`, so the rule covers the options that make those keys.
+--
+-- A row that the receiver has read for a handler is taken: see `taken_until` in held_read.sql.
 
 -- Keeps a deploy from giving the consumer's rows to a successor while another one is added.
 CREATE OR REPLACE FUNCTION acemq._held_lock_consumer(id uuid, OUT c acemq.consumer)
@@ -73,11 +76,13 @@ BEGIN
         INSERT INTO acemq.dead_letter (
             consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, attempts,
             error, error_code, key, claim, headers, payload, properties, body, lane, lane_rule,
-            ordering_key, due_at, received_at, expires_at, exchange, routing_key)
+            ordering_key, due_at, received_at, expires_at, exchange, routing_key, key_scope,
+            key_selector)
         SELECT c.id, c.name, c.run_as, coalesce(queue, c.queue), 'held', message_id, correlation_id,
                type, coalesce(attempts, 0), error, error_code, key, acemq._claim_of_body(body),
                coalesce(headers, '{}'), payload, properties, body, lane, coalesce(lane_rule, 0),
-               ordering_key, due_at, coalesce(received_at, now()), expires_at, exchange, routing_key
+               ordering_key, due_at, coalesce(received_at, now()), expires_at, exchange, routing_key,
+               c.idempotency_scope, c.idempotency_key
         FROM wanted ORDER BY ordinality
         RETURNING true)
     SELECT (SELECT count(*) FROM added) = (SELECT count(*) FROM wanted) INTO is_complete;
@@ -89,6 +94,22 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._held_append IS
     'internal: adds messages to the ends of their lanes, except for duplicates';
+
+-- A full disk, a lock or a trigger shows only when a row is written.
+CREATE OR REPLACE FUNCTION acemq._held_try_append(c acemq.consumer) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    d acemq.dead_letter;
+BEGIN
+    d.lane := -1;
+    d.properties := decode('0000', 'hex');
+    d.body := ''::bytea;
+    PERFORM acemq._held_append(c, ARRAY[d]);
+    RAISE no_data_found USING MESSAGE = 'the row was only tried', HINT = 'This error is caught.';
+EXCEPTION WHEN no_data_found THEN
+    RETURN;
+END $$;
+COMMENT ON FUNCTION acemq._held_try_append IS
+    'internal: raises the error that a message would meet if it were appended now';
 
 -- `range` has the start and the length.
 CREATE OR REPLACE FUNCTION acemq._held_slice(bytes bytea, range jsonb) RETURNS bytea
@@ -130,7 +151,9 @@ AS $$
 BEGIN
     UPDATE acemq.dead_letter d
     SET attempts = failed.attempts, due_at = failed.due_at, error = failed.error,
-        error_code = failed.error_code, key = coalesce(failed.key, d.key),
+        error_code = failed.error_code, taken_until = NULL,
+        key = coalesce(failed.key, acemq._current_key(d)),
+        key_scope = c.idempotency_scope, key_selector = c.idempotency_key,
         -- An endpoint may have added the key of its request.  A correction has its own properties.
         properties = CASE WHEN d.body = failed.body THEN failed.properties ELSE d.properties END
     WHERE d.id = failed.id AND (d.consumer_id = c.id AND d.kind = 'held') IS TRUE;
@@ -138,23 +161,36 @@ END $$;
 COMMENT ON FUNCTION acemq._held_delay IS 'internal: has a held message wait for another attempt';
 
 -- A deploy may have given the rows to a successor meanwhile, so they need only be of the same role.
-CREATE OR REPLACE FUNCTION acemq._held_finish(ids jsonb, login name) RETURNS void
-    LANGUAGE plpgsql STRICT SET enable_seqscan = off SET jit = off
+CREATE OR REPLACE FUNCTION acemq._held_finish(request jsonb, login name) RETURNS void
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
-    DELETE FROM acemq.dead_letter d
-    WHERE d.id = ANY (ARRAY(SELECT jsonb_array_elements(ids)::bigint))
-      AND (d.kind = 'held' AND (login = '' OR d.consumer_id = ANY (ARRAY(
-               SELECT c.id FROM acemq.consumer c WHERE c.run_as = login)))) IS TRUE;
+    IF jsonb_exists(request, 'finished') THEN
+        DELETE FROM acemq.dead_letter d
+        WHERE d.id = ANY (ARRAY(SELECT jsonb_array_elements(request -> 'finished')::bigint))
+          AND (d.kind = 'held' AND (login = '' OR d.consumer_id = ANY (ARRAY(
+                   SELECT c.id FROM acemq.consumer c WHERE c.run_as = login)))) IS TRUE;
+    END IF;
+    IF jsonb_exists(request, 'returned') THEN
+        UPDATE acemq.dead_letter SET taken_until = NULL WHERE id = ANY (ARRAY(
+            SELECT d.id FROM acemq.dead_letter d
+            WHERE d.id = ANY (ARRAY(SELECT jsonb_array_elements(request -> 'returned')::bigint))
+              AND (num_nonnulls(d.taken_until) = 1 AND (login = '' OR d.consumer_id = ANY (ARRAY(
+                       SELECT c.id FROM acemq.consumer c WHERE c.run_as = login)))) IS TRUE
+            FOR NO KEY UPDATE SKIP LOCKED));
+    END IF;
 END $$;
-COMMENT ON FUNCTION acemq._held_finish IS 'internal: deletes held messages that have had their turn';
+COMMENT ON FUNCTION acemq._held_finish IS
+    'internal: deletes held messages that have had their turn, and frees those that were returned';
 
 -- `login` is the role of acemq-relay, or empty for the extension.  Each member of the request is optional:
 --
 --   finished   the ids of rows that have had their turn
---   sorted     the id, lane and ordering_key of rows whose key has become known
+--   returned   the ids of taken rows that the receiver will not handle without reading them again
+--   sorted     the id, lane, ordering_key and key of rows whose ordering key has become known
 --   failed     one held message that is to be tried again
 --   appended   messages that have come from the broker
+--   trial      asks whether a message could be appended
 CREATE OR REPLACE FUNCTION acemq._held_write(consumer uuid, request jsonb, bytes bytea, login name)
     RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
@@ -163,13 +199,16 @@ DECLARE
     c constant acemq.consumer := acemq._held_lock_consumer($1);
     sorted record;
 BEGIN
-    PERFORM acemq._held_finish(request -> 'finished', login);
+    PERFORM acemq._held_finish(request, login);
     IF jsonb_exists(request, 'sorted') THEN
         FOR sorted IN
             SELECT * FROM jsonb_to_recordset(request -> 'sorted')
-                AS r (id bigint, lane bigint, ordering_key text)
+                AS r (id bigint, lane bigint, ordering_key text, key text)
         LOOP
-            UPDATE acemq.dead_letter d SET lane = sorted.lane, ordering_key = sorted.ordering_key
+            UPDATE acemq.dead_letter d
+            SET lane = sorted.lane, ordering_key = sorted.ordering_key,
+                key = coalesce(acemq._scoped_key(c.idempotency_scope, sorted.key), acemq._current_key(d)),
+                key_scope = c.idempotency_scope, key_selector = c.idempotency_key
             WHERE d.id = sorted.id AND (d.consumer_id = c.id AND d.lane = -1) IS TRUE;
         END LOOP;
     END IF;
@@ -178,6 +217,9 @@ BEGIN
     END IF;
     IF jsonb_exists(request, 'appended') THEN
         PERFORM acemq._held_append(c, acemq._held_rows(c, request -> 'appended', bytes));
+    END IF;
+    IF jsonb_exists(request, 'trial') THEN
+        PERFORM acemq._held_try_append(c);
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._held_write IS 'internal: adds, changes and deletes the rows of held keys';

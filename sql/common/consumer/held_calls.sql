@@ -21,21 +21,76 @@ END $$;
 COMMENT ON FUNCTION acemq._announce_held_change IS
     'internal: tells a consumer that this transaction changes its held rows';
 
--- The row of a message is deleted a moment after its handler has committed.  This waits for a
--- handler that is running, and keeps the next one waiting until the caller has committed.
+-- The receiver renews the keys of its rows when its definition changes, but a paused one does not.
+-- A row does not show a message's properties, so a new idempotency_key that needs those gives null.
+CREATE OR REPLACE FUNCTION acemq._current_key(d acemq.dead_letter) RETURNS text
+    LANGUAGE plpgsql STABLE
+AS $$
+DECLARE
+    c record;
+    m acemq.message;
+BEGIN
+    SELECT idempotency_scope AS scope, idempotency_key AS selector INTO c
+    FROM acemq.consumer WHERE id = d.consumer_id;
+    IF NOT FOUND OR d.key_selector IS NULL OR (c.scope, c.selector) = (d.key_scope, d.key_selector) THEN
+        RETURN d.key;
+    ELSIF c.selector = d.key_selector AND c.selector <> 'id' THEN
+        RETURN acemq._scoped_key(c.scope, substr(d.key, length(acemq._scoped_key(d.key_scope, '')) + 1));
+    END IF;
+    m.id := d.message_id;
+    m.correlation_id := d.correlation_id;
+    m.type := d.type;
+    m.headers := d.headers;
+    m.payload := d.payload;
+    RETURN acemq._scoped_key(c.scope, acemq._selected_key(c.selector, m));
+END $$;
+COMMENT ON FUNCTION acemq._current_key IS
+    'internal: the idempotency key that a row has under the present definition of its consumer';
+
+CREATE OR REPLACE FUNCTION acemq._refuse_running_row(row_id bigint) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    RAISE object_not_in_prerequisite_state USING
+        MESSAGE = format('the message of row %s is being handled', row_id),
+        HINT = 'Try again later.  If it stays so, first commit acemq.consumer_pause().';
+END $$;
+COMMENT ON FUNCTION acemq._refuse_running_row IS 'internal: refuses a correction or a discard';
+
+-- A correction or a discard does this before it locks the row, which the receiver must yet change.
+CREATE OR REPLACE FUNCTION acemq._await_taken_row(row_id bigint) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    FOR look IN 1 .. 100 LOOP
+        IF NOT EXISTS (SELECT FROM acemq.dead_letter
+                       WHERE id = row_id AND (taken_until > clock_timestamp()) IS TRUE) THEN
+            RETURN;
+        END IF;
+        PERFORM pg_sleep(0.02);
+    END LOOP;
+    PERFORM acemq._refuse_running_row(row_id);
+END $$;
+COMMENT ON FUNCTION acemq._await_taken_row IS
+    'internal: waits up to two seconds until no process has a held message, or raises an error';
+
+-- `d` is locked, so no receiver can take it until the caller has committed.  Its key shows the work
+-- of a handler whose receiver was killed, and that of a route which has outlasted its timeout.
 CREATE OR REPLACE FUNCTION acemq._has_had_its_turn(d acemq.dead_letter) RETURNS boolean
     LANGUAGE plpgsql
 AS $$
+DECLARE
+    own_key constant text := acemq._current_key(d);
+    verdict text;
 BEGIN
-    IF d.key IS NULL THEN
-        RETURN false;
-    ELSIF NOT acemq._dead_letter_hold_key(d.key) THEN
-        RETURN false;
+    IF d.taken_until > clock_timestamp() THEN
+        verdict := 'in_progress';
+    ELSIF own_key IS NOT NULL THEN
+        PERFORM acemq._dead_letter_hold_key(own_key);
+        SELECT v.verdict INTO verdict
+        FROM acemq._key_verdicts(ARRAY[own_key], ARRAY[d.type], clock_timestamp()) v;
     END IF;
-    RETURN acemq._id_conflict(acemq._key_marks(ARRAY[d.key]) ->> d.key, d.type) IS NULL;
+    PERFORM acemq._refuse_running_row(d.id) WHERE verdict = 'in_progress';
+    RETURN verdict IS NOT DISTINCT FROM 'duplicate';
 END $$;
 COMMENT ON FUNCTION acemq._has_had_its_turn IS
-    'internal: whether a held message has taken effect, as far as its idempotency key tells';
+    'internal: whether a row with a lane has taken effect; raises an error if it may be doing so';
 
 -- A copy of a discarded message must not take effect after the messages that were behind it.  So
 -- its idempotency key is confirmed, with a mark that tells a copy from another body.
@@ -78,7 +133,7 @@ CREATE OR REPLACE FUNCTION acemq._retry_in_place(d acemq.dead_letter) RETURNS vo
 AS $$
 BEGIN
     IF d.kind <> 'held' THEN
-        PERFORM acemq._unmark_discarded(d.key);
+        PERFORM acemq._unmark_discarded(acemq._current_key(d));
         d.properties := acemq._retry_properties(d);
         d.attempts := 0;
         d.received_at := clock_timestamp();
@@ -120,10 +175,35 @@ BEGIN
     END LOOP;
 
     -- After a stop each message gets all its attempts again, like one that has waited in the queue.
-    IF c.stopped IS NOT NULL THEN
-        UPDATE acemq.dead_letter SET attempts = 0, due_at = NULL
-        WHERE consumer_id = c.id AND lane IS NOT NULL AND (kind = 'held' AND attempts > 0) IS TRUE;
-    END IF;
+    UPDATE acemq.dead_letter
+    SET due_at = NULL, attempts = CASE WHEN c.stopped IS NULL THEN attempts ELSE 0 END
+    WHERE consumer_id = c.id AND lane IS NOT NULL
+      AND (kind = 'held' AND attempts > 0
+           AND (c.stopped IS NOT NULL OR due_at > clock_timestamp())) IS TRUE;
 END $$;
 COMMENT ON FUNCTION acemq._resume_held_keys IS
-    'internal: retries the dead letters that hold the keys of a consumer';
+    'internal: retries the dead letters that hold the keys of a consumer, and ends its retries'' delays';
+
+-- The retry of a message without an ordering key is a copy in the outbox.  Only a consumer's copies
+-- have properties and no `mandatory`.  One at its first attempt has only been postponed.
+CREATE OR REPLACE FUNCTION acemq._resume_copies(c acemq.consumer) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    first_attempt constant bytea := acemq._amqp_header('x-acemq-attempt', 'I', int4send(1));
+    ids bigint[];
+BEGIN
+    SELECT array_agg(id) INTO ids FROM acemq._on_outbox($q$
+        UPDATE acemq.outbox SET not_before = clock_timestamp()
+        WHERE not_before > now() AND retired_at IS NULL AND published_at IS NULL
+          AND (exchange = '' AND routing_key = ANY (($1 ->> 'queues')::text[])
+               AND not_before > clock_timestamp() AND attempts = 0
+               AND num_nonnulls(mandatory, ordering_key) = 0
+               AND position(decode($1 ->> 'first', 'hex') IN properties) = 0) IS TRUE
+        RETURNING id::bigint
+        $q$, jsonb_build_object('queues', (c.moving_from || c.queue)::text,
+                                'first', encode(first_attempt, 'hex'))) AS r (id bigint);
+    PERFORM acemq._outbox_note(ids, 0, 0, true);
+END $$;
+COMMENT ON FUNCTION acemq._resume_copies IS
+    'internal: ends the delays of a consumer''s retries that wait in the outbox';

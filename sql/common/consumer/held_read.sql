@@ -55,6 +55,44 @@ END $$;
 COMMENT ON FUNCTION acemq._held_forget_stale_lanes IS
     'internal: has the lanes of a consumer computed anew, if one was computed by another rule';
 
+-- No lock lasts from a fetch to the end of a call, least of all at an endpoint.  So a fetched row
+-- has a `taken_until`, which keeps it from being corrected or discarded.  The receiver renews that
+-- every minute.  If it is killed, its calls have ended when the time has passed.
+CREATE OR REPLACE FUNCTION acemq._held_taken_until(consumer uuid) RETURNS timestamptz
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    RETURN clock_timestamp() + interval '2 min' + (SELECT timeout FROM acemq.consumer WHERE id = $1);
+END $$;
+COMMENT ON FUNCTION acemq._held_taken_until IS 'internal: until when a row is taken that is fetched now';
+
+-- Only one receiver serves a consumer, so the other rows were taken by one that has ended.
+-- A row that is locked may belong to a running handler.
+CREATE OR REPLACE FUNCTION acemq._held_keep_taken(consumer uuid, kept jsonb) RETURNS void
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    UPDATE acemq.dead_letter
+    SET taken_until = CASE WHEN kept @> to_jsonb(id) THEN (SELECT acemq._held_taken_until($1)) END
+    WHERE id = ANY (ARRAY(SELECT id FROM acemq.dead_letter
+                          WHERE consumer_id = $1 AND taken_until IS NOT NULL
+                          FOR NO KEY UPDATE SKIP LOCKED));
+END $$;
+COMMENT ON FUNCTION acemq._held_keep_taken IS
+    'internal: renews the taken rows that a receiver still has, and frees all others of its consumer';
+
+-- A row that is locked, or has another `version` by now, is being corrected or discarded.
+CREATE OR REPLACE FUNCTION acemq._held_take(row_id bigint, version xid, until timestamptz)
+    RETURNS boolean LANGUAGE plpgsql
+AS $$
+BEGIN
+    UPDATE acemq.dead_letter SET taken_until = until
+    WHERE id = (SELECT id FROM acemq.dead_letter WHERE id = row_id AND xmin = version
+                FOR NO KEY UPDATE SKIP LOCKED);
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION acemq._held_take IS 'internal: takes a row for a handler; false if it is being changed';
+
 CREATE OR REPLACE FUNCTION acemq._held_wait(kind text, due_at timestamptz) RETURNS bigint LANGUAGE sql
     RETURN CASE WHEN kind COLLATE "C" <> 'held' THEN -2
                 ELSE greatest(ceil(extract(epoch FROM due_at - clock_timestamp()) * 1000000), 0) END;
@@ -81,8 +119,10 @@ COMMENT ON FUNCTION acemq._held_lanes IS
 --
 --   list       how many lanes are wanted, from the lane `start` on, or else from the beginning
 --   rule       with the first page of that, the lane_rule of an ordered consumer
+--   kept       also with that page, the ids of the rows that the receiver has taken
 --   fetch      triples of a lane, how many of its messages are wanted, and the id after which they begin
---   finished   as for _held_write(), which also explains `login`
+--
+-- `finished`, `returned` and `login` are as for _held_write().
 CREATE OR REPLACE FUNCTION acemq._held_read(consumer uuid, request jsonb, login name)
 RETURNS TABLE (lane bigint, id bigint, wait_us bigint, retries bigint, received_at timestamptz,
                expires_at timestamptz, exchange bytea, routing_key bytea, properties bytea, body bytea)
@@ -95,13 +135,15 @@ DECLARE
     wanted integer;
     after bigint;
     candidate record;
+    until timestamptz;
 BEGIN
-    PERFORM acemq._held_finish(request -> 'finished', login);
+    PERFORM acemq._held_finish(request, login);
     IF jsonb_exists(request, 'list') THEN
         IF NOT jsonb_exists(request, 'start') THEN
             PERFORM acemq._held_adopt(c) FROM acemq.consumer c WHERE c.id = $1;
             PERFORM acemq._held_advance_sequence();
             PERFORM acemq._held_forget_stale_lanes($1, (request -> 'rule')::integer);
+            PERFORM acemq._held_keep_taken($1, request -> 'kept');
         END IF;
         FOR lane, wait_us IN
             SELECT * FROM acemq._held_lanes(
@@ -119,7 +161,7 @@ BEGIN
         wait_us := -1;
         FOR candidate IN
             SELECT d.id, acemq._held_wait(d.kind, d.due_at) AS wait_us, d.attempts, d.received_at,
-                   d.expires_at, d.exchange, d.routing_key, d.queue, d.properties, d.body
+                   d.expires_at, d.exchange, d.routing_key, d.queue, d.properties, d.body, d.xmin
             FROM acemq.dead_letter d
             -- With an equal lane, the primary key would give this order too, and might be chosen.
             WHERE d.consumer_id = $1 AND (d.lane, d.id) > (_held_read.lane, after)
@@ -129,6 +171,14 @@ BEGIN
             wait_us := candidate.wait_us;
             -- A row whose key is not known is needed for sorting, even if it is not due.
             EXIT WHEN wanted = 0 OR room < 0 OR wait_us <> 0 AND lane <> -1;
+            -- Of such rows, only the first can go to a handler.
+            IF wait_us = 0 AND (lane <> -1 OR id IS NULL) THEN
+                until := coalesce(until, acemq._held_taken_until($1));
+                IF NOT acemq._held_take(candidate.id, candidate.xmin, until) THEN
+                    wait_us := 250000;
+                    EXIT;
+                END IF;
+            END IF;
             id := candidate.id;
             retries := candidate.attempts;
             received_at := candidate.received_at;
@@ -165,7 +215,7 @@ AS $$
 BEGIN
     PERFORM acemq._consume_check_owner();
     -- The last request of a consumer that a deploy has replaced still deletes its finished rows.
-    IF request::jsonb - 'finished' <> '{}' THEN
+    IF request::jsonb - '{finished, returned}'::text[] <> '{}' THEN
         PERFORM acemq._consumer_own($1);
     END IF;
     RETURN QUERY SELECT * FROM acemq._held_read($1, request::jsonb, session_user);

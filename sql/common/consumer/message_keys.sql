@@ -170,3 +170,48 @@ CREATE OR REPLACE FUNCTION acemq._field_key(field jsonb) RETURNS text LANGUAGE s
                 THEN encode(sha256(convert_to(field::text, 'UTF8')), 'hex')
                 ELSE nullif(field #>> '{}', '') END;
 COMMENT ON FUNCTION acemq._field_key IS 'internal: a field of a payload as a key, without the scope';
+
+-- As core/message/selector.c.  Null if a part is missing; a header counts only if it is a string or a
+-- whole number.  A stored selector may be a single name with a comma in it.
+CREATE OR REPLACE FUNCTION acemq._selected_key(selector text, m acemq.message) RETURNS text
+    LANGUAGE plpgsql STABLE STRICT
+AS $$
+DECLARE
+    parts text[] := regexp_split_to_array(selector, ', *');
+    part text;
+    name text;
+    header jsonb;
+    key text;
+    keys text[];
+BEGIN
+    IF EXISTS (SELECT FROM unnest(parts) p
+               WHERE p !~ '^(id|correlation_id|routing_key|(header|property|payload):.*)$') THEN
+        parts := ARRAY[selector];
+    END IF;
+    FOREACH part IN ARRAY parts LOOP
+        name := substr(part, strpos(part, ':') + 1);
+        header := CASE WHEN part LIKE 'header:%' THEN m.headers -> name END;
+        key := CASE
+            WHEN part IN ('id', 'header:x-acemq-id') THEN m.id
+            WHEN part IN ('correlation_id', 'header:x-acemq-correlation') THEN m.correlation_id
+            WHEN part = 'routing_key' THEN m.routing_key
+            WHEN part = 'header:x-acemq-causation' THEN m.causation_id
+            WHEN part = 'header:x-acemq-type' THEN m.type
+            WHEN part = 'header:x-acemq-origin' THEN m.origin
+            WHEN part = 'header:x-acemq-version' THEN m.version::text
+            WHEN part LIKE 'payload:%' THEN acemq._field_key(m.payload #> string_to_array(name, '.'))
+            WHEN part LIKE 'property:%' THEN m.properties ->> name
+            WHEN jsonb_typeof(header) = 'string' THEN header #>> '{}'
+            -- A floating-point number counts as far as it is exact.
+            WHEN jsonb_typeof(header) = 'number' THEN (
+                SELECT trunc(n)::text FROM CAST(header AS numeric) n
+                WHERE scale(n) = 0 OR n = trunc(n) AND abs(n) <= 2::numeric ^ 53) END;
+        IF concat(key) = '' THEN
+            RETURN NULL;
+        END IF;
+        keys := keys || (octet_length(key) || ':' || key);
+    END LOOP;
+    RETURN CASE cardinality(keys) WHEN 1 THEN key ELSE array_to_string(keys, ',') END;
+END $$;
+COMMENT ON FUNCTION acemq._selected_key IS
+    'internal: the value that idempotency_key or ordered_by selects from a message';

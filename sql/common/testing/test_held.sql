@@ -10,10 +10,10 @@ CREATE OR REPLACE FUNCTION acemq._test_place(
     LANGUAGE plpgsql STABLE
 AS $$
 BEGIN
-    lane := hashtextextended(acemq._test_key(c.ordered_by, m), 0);
+    lane := hashtextextended(acemq._selected_key(c.ordered_by, m), 0);
     lane_rule := hashtext('test_drain ' || c.ordered_by);
     IF lane IS NOT NULL THEN
-        SELECT string_agg(acemq._test_key(part, m), ', ' ORDER BY n) INTO ordering_key
+        SELECT string_agg(acemq._selected_key(part, m), ', ' ORDER BY n) INTO ordering_key
         FROM regexp_split_to_table(c.ordered_by, ', *') WITH ORDINALITY AS parts (part, n);
     END IF;
 END $$;

@@ -14,26 +14,84 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._test_endpoint_queue IS 'internal: the queue of an endpoint';
 
--- acemq-relay decodes no Avro.
-CREATE OR REPLACE FUNCTION acemq._test_request(
-    consumer text, m acemq.message, OUT id text, OUT body text)
-    LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET timezone = 'UTC'
+-- `mark` is that of the message's key, if the key is confirmed.  As for the relay, a duplicate is one
+-- whatever else is wrong with it.
+CREATE OR REPLACE FUNCTION acemq._test_endpoint_refusal(
+    c acemq.consumer, m acemq.message, key text, type text, is_confirmed boolean, mark text)
+    RETURNS text LANGUAGE plpgsql
 AS $$
-    SELECT request.* FROM acemq._test_consumer(consumer) c, acemq._endpoint_request(
-        c.name, acemq._scoped_key(c.idempotency_scope, acemq._test_key(c.idempotency_key, m)), m,
-        CASE WHEN starts_with(m.content_type, 'application/vnd.acemq.avro') IS NOT TRUE
-             THEN m.payload::text END) request
-    WHERE NOT acemq._test_key_waits(c, m)
-$$;
-COMMENT ON FUNCTION acemq._test_request IS 'internal: the request for one message of an endpoint; null while its key is held';
+BEGIN
+    IF is_confirmed THEN
+        RETURN acemq._id_conflict(mark, type);
+    ELSIF m.payload IS NULL AND concat(m.content_type) ~* '^[^;]*[/+]json *(;|$)'
+          AND NOT jsonb_exists(m.properties, 'content_encoding') THEN
+        RETURN 'could not be decoded';
+    END IF;
+    RETURN acemq._test_unusable(c, m, key);
+END $$;
+COMMENT ON FUNCTION acemq._test_endpoint_refusal IS
+    'internal: why acemq-relay makes a dead letter of a message without posting it; or null';
+
+-- Nothing tells the database what the route answers, so this takes each request for accepted.  What
+-- the relay refuses by itself follows on_error, as in _test_fail().  Nothing is stored.
+CREATE OR REPLACE FUNCTION acemq._test_requests(consumer text, messages acemq.message[])
+RETURNS TABLE (id text, body text)
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET timezone = 'UTC'
+    SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    c constant acemq.consumer := acemq._test_consumer(consumer);
+    m acemq.message;
+    own_key text;
+    key_type text;
+    stored record;
+    marks jsonb := '{}'::jsonb; -- of the keys that the earlier requests would confirm
+    lane bigint;
+    held_lanes bigint[] := ARRAY[]::bigint[];
+    refusal text;
+    failures integer := 0;
+BEGIN
+    FOREACH m IN ARRAY messages LOOP
+        lane := (acemq._test_place(c, m)).lane;
+        CONTINUE WHEN lane = ANY (held_lanes) OR acemq._test_key_waits(c, m);
+
+        own_key := acemq._scoped_key(c.idempotency_scope, acemq._selected_key(c.idempotency_key, m));
+        key_type := CASE WHEN c.idempotency_key = 'id' AND m.properties ->> 'type' <> '' THEN m.type END;
+        SELECT v.verdict IN ('duplicate', 'reused') OR jsonb_exists(marks, own_key) AS is_confirmed,
+               coalesce(v.mark, marks ->> own_key) AS mark INTO stored
+        FROM acemq._key_verdicts(ARRAY[own_key], ARRAY[key_type], clock_timestamp()) v;
+        refusal := acemq._test_endpoint_refusal(c, m, own_key, key_type, stored.is_confirmed, stored.mark);
+
+        IF refusal IS NULL THEN
+            failures := 0;
+            IF key_type IS NOT NULL THEN
+                marks := jsonb_build_object(own_key, acemq._type_mark(key_type)) || marks;
+            END IF;
+            -- acemq-relay decodes no Avro.
+            RETURN QUERY SELECT * FROM acemq._endpoint_request(
+                c.name, own_key, m,
+                CASE WHEN starts_with(m.content_type, 'application/vnd.acemq.avro') IS NOT TRUE
+                     THEN m.payload::text END);
+        ELSIF refusal = acemq._error_text('discarded') THEN
+            CONTINUE WHEN c.on_error IS DISTINCT FROM 'hold' OR acemq._is_spent(stored.mark, key_type, m.body);
+            held_lanes := held_lanes || lane;
+        ELSIF c.on_error = 'stop' THEN
+            failures := failures + 1;
+            EXIT WHEN failures >= c.stop_after;
+        ELSIF c.on_error = 'hold' AND starts_with(m.reply_to, 'acemq.saga.') IS NOT TRUE THEN
+            EXIT WHEN lane IS NULL OR strpos(refusal, acemq._error_text('unknown_version')) > 0;
+            held_lanes := held_lanes || lane;
+        END IF;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._test_requests IS
+    'internal: the requests that acemq-relay would make of these messages of an endpoint';
 
 CREATE OR REPLACE FUNCTION acemq.test_requests(consumer text) RETURNS TABLE (id text, body text)
     LANGUAGE sql ROWS 10 SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT request.id, request.body
-    FROM acemq.test_queue(acemq._test_endpoint_queue(consumer COLLATE "default")) m,
-         acemq._test_request(consumer COLLATE "default", m) request
-    WHERE request.body IS NOT NULL
+    SELECT * FROM acemq._test_requests(consumer COLLATE "default", ARRAY(
+        SELECT m FROM acemq.test_queue(acemq._test_endpoint_queue(consumer COLLATE "default")) m))
 $$;
 COMMENT ON FUNCTION acemq.test_requests IS
     'returns the webhook-id and the body that acemq-relay would post for each message in the queue of an endpoint';

@@ -1,52 +1,10 @@
 -- For test_drain(): what happens to a message before and after its handler, as in bgworker/handler/admit.c and
 -- core/verdict.  That code needs transactions of its own, so it cannot run here.  test_drain_twins.py compares the two.
 
--- As core/message/selector.c.  Null if a part is missing; a header counts only if it is a string or a
--- whole number.  A stored selector may be a single name with a comma in it.
-CREATE OR REPLACE FUNCTION acemq._test_key(selector text, m acemq.message) RETURNS text LANGUAGE plpgsql STABLE STRICT AS $$
-DECLARE
-    parts text[] := regexp_split_to_array(selector, ', *');
-    part text;
-    name text;
-    header jsonb;
-    key text;
-    keys text[];
-BEGIN
-    IF EXISTS (SELECT FROM unnest(parts) p
-               WHERE p !~ '^(id|correlation_id|routing_key|(header|property|payload):.*)$') THEN
-        parts := ARRAY[selector];
-    END IF;
-    FOREACH part IN ARRAY parts LOOP
-        name := substr(part, strpos(part, ':') + 1);
-        header := CASE WHEN part LIKE 'header:%' THEN m.headers -> name END;
-        key := CASE
-            WHEN part IN ('id', 'header:x-acemq-id') THEN m.id
-            WHEN part IN ('correlation_id', 'header:x-acemq-correlation') THEN m.correlation_id
-            WHEN part = 'routing_key' THEN m.routing_key
-            WHEN part = 'header:x-acemq-causation' THEN m.causation_id
-            WHEN part = 'header:x-acemq-type' THEN m.type
-            WHEN part = 'header:x-acemq-origin' THEN m.origin
-            WHEN part = 'header:x-acemq-version' THEN m.version::text
-            WHEN part LIKE 'payload:%' THEN acemq._field_key(m.payload #> string_to_array(name, '.'))
-            WHEN part LIKE 'property:%' THEN m.properties ->> name
-            WHEN jsonb_typeof(header) = 'string' THEN header #>> '{}'
-            -- A floating-point number counts as far as it is exact.
-            WHEN jsonb_typeof(header) = 'number' THEN (
-                SELECT trunc(n)::text FROM CAST(header AS numeric) n
-                WHERE scale(n) = 0 OR n = trunc(n) AND abs(n) <= 2::numeric ^ 53) END;
-        IF concat(key) = '' THEN
-            RETURN NULL;
-        END IF;
-        keys := keys || (octet_length(key) || ':' || key);
-    END LOOP;
-    RETURN CASE cardinality(keys) WHEN 1 THEN key ELSE array_to_string(keys, ',') END;
-END $$;
-COMMENT ON FUNCTION acemq._test_key IS 'internal: the value that idempotency_key or ordered_by selects from a message';
-
 CREATE OR REPLACE FUNCTION acemq._test_lane(c acemq.consumer, m acemq.message) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
     RETURN 'acemq.test ' || c.id || ' ' || CASE WHEN c.stream_offset IS NOT NULL THEN 'stream'
-                                                ELSE hashtextextended(acemq._test_key(c.ordered_by, m), 0)::text END;
+                                                ELSE hashtextextended(acemq._selected_key(c.ordered_by, m), 0)::text END;
 END $$;
 COMMENT ON FUNCTION acemq._test_lane IS 'internal: names the messages that must keep their order with this one; null if none must';
 
@@ -179,7 +137,7 @@ BEGIN
             RETURN NULL;
         END IF;
     END LOOP;
-    RETURN acemq._scoped_key(c.idempotency_scope, acemq._test_key(c.idempotency_key, m));
+    RETURN acemq._scoped_key(c.idempotency_scope, acemq._selected_key(c.idempotency_key, m));
 END $$;
 COMMENT ON FUNCTION acemq._test_stored_key IS
     'internal: the idempotency key of a row of the outbox, as it is stored; null if it has none';
@@ -203,6 +161,29 @@ EXCEPTION WHEN lock_not_available THEN
     verdict := 'in_progress';
 END $$;
 COMMENT ON FUNCTION acemq._test_take_key IS 'internal: _record_keys() for the one message of a drain';
+
+CREATE OR REPLACE FUNCTION acemq._test_unusable(c acemq.consumer, m acemq.message, key text)
+    RETURNS text LANGUAGE plpgsql
+AS $$
+DECLARE
+    checked bytea;
+BEGIN
+    IF key IS NULL AND c.idempotency_key ~ '(header|property|payload):' THEN
+        RETURN format('its idempotency key %s is missing', c.idempotency_key);
+    ELSIF c.mode = 'serve' AND m.reply_to IS NULL THEN
+        RETURN 'the request has no reply address';
+    ELSIF m.payload IS NOT NULL AND concat(m.content_type) !~* 'vnd[.]acemq[.]avro' THEN
+        checked := convert_to(m.payload::text, 'UTF8');
+    ELSIF c.takes_message AND acemq._is_generic_type(m.content_type) THEN
+        checked := m.body;
+    ELSE
+        RETURN NULL;
+    END IF;
+    RETURN (acemq._received_refusal(c.deploy COLLATE "default", m.type, m.version, checked,
+                                    acemq._schema_envelope(m, c.name, c.mode = 'saga'))).message;
+END $$;
+COMMENT ON FUNCTION acemq._test_unusable IS
+    'internal: why a consumer rejects a message that it can read, without calling its handler; or null';
 
 CREATE OR REPLACE FUNCTION acemq._test_admit(row_id bigint, consumer text, m acemq.message, problem text, undecodable boolean,
                                              OUT verdict text, OUT cause text, OUT reason text)
@@ -238,18 +219,7 @@ BEGIN
     ELSIF undecodable OR m.payload IS NULL AND NOT c.takes_message AND NOT c.takes_body THEN
         SELECT 'park', 'could not be decoded', problem INTO verdict, cause, reason;
     ELSE
-        IF key IS NULL AND c.idempotency_key ~ '(header|property|payload):' THEN
-            reason := format('its idempotency key %s is missing', c.idempotency_key);
-        ELSIF c.mode = 'serve' AND m.reply_to IS NULL THEN
-            reason := 'the request has no reply address';
-        ELSIF m.payload IS NOT NULL AND concat(m.content_type) !~* 'vnd[.]acemq[.]avro' THEN
-            reason := (acemq._received_refusal(
-                c.deploy COLLATE "default", m.type, m.version, convert_to(m.payload::text, 'UTF8'),
-                acemq._schema_envelope(m, c.name, c.mode = 'saga'))).message;
-        ELSIF c.takes_message AND acemq._is_generic_type(m.content_type) THEN
-            reason := (acemq._received_refusal(c.deploy COLLATE "default", m.type, m.version, m.body,
-                                               acemq._schema_envelope(m, c.name, c.mode = 'saga'))).message;
-        END IF;
+        reason := acemq._test_unusable(c, m, key);
         IF reason IS NULL AND c.mode = 'step' THEN
             reason := acemq._test_slip_step(row_id, c.queue, c.pipeline, c.slip_form, NULL, NULL);
         END IF;
