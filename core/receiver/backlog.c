@@ -138,6 +138,7 @@ try_to_assign(Backlog *backlog, Delivery *delivery, Borrower *borrower, JobStamp
 	delivery->job.failures = stamp.failures;
 	delivery->job.batch_limit = Min(delivery->job.batch_limit, borrower->batch_size);
 	delivery->process = process;
+	delivery->shares_key = delivery->key != NULL && delivery->key->deliveries > 1;
 	backlog->unassigned--;
 	backlog->assigned_at = clock->now;
 	process_assign(process, delivery);
@@ -191,12 +192,6 @@ Size
 backlog_bytes(const Backlog *backlog)
 {
 	return backlog->bytes;
-}
-
-bool
-backlog_shares_key(const Delivery *delivery)
-{
-	return delivery->key != NULL && delivery->key->deliveries > 1;
 }
 
 int

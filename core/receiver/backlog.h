@@ -37,9 +37,6 @@ typedef struct JobStamp
 extern void backlog_dispatch(Backlog *backlog, Borrower *borrower, JobStamp stamp, StepClock *clock);
 
 extern Size backlog_bytes(const Backlog *backlog);
-/* Has another delivery the ordering key of this one? */
-extern bool backlog_shares_key(const Delivery *delivery);
-
 /* Count a JOB_CANNOT_WORK of this delivery; how many it has had. */
 extern int backlog_count_stop(Backlog *backlog, Delivery *delivery);
 extern bool backlog_has_stopped(const Backlog *backlog);

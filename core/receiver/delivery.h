@@ -34,6 +34,7 @@ typedef struct Delivery
 	dlist_node backlog_node;
 	struct OrderingKey *key;        /* NULL: not ordered */
 	struct HandlerProcess *process; /* NULL: waiting for one */
+	bool shares_key;                /* another delivery had its key when it got that process */
 	TimestampTz not_before;
 	int stops;                  /* results of JOB_CANNOT_WORK */
 	TimestampTz repeated_since; /* since then its calls have been repeated without a verdict; 0: they have not */

@@ -19,7 +19,6 @@
 #include "base/backoff.h"
 #include "base/error_texts.h"
 #include "base/text.h"
-#include "receiver/backlog.h"
 
 /* So many double the pause between requests to about its maximum. */
 #define FREE_REFUSALS 10
@@ -214,7 +213,7 @@ judge_unauthorized(Delivery *delivery, const Answer *answer)
 		return (Judgement){VERDICT_REPEAT, .reason = reason, .delay_us = UNAUTHORIZED_DELAY_US, .slows = true};
 
 	/* Its followers may fill the prefetch, so that no other key can pass.  This verdict moves them to the database. */
-	if (delivery->stops >= STOPS_IN_PLACE && backlog_shares_key(delivery))
+	if (delivery->stops >= STOPS_IN_PLACE && delivery->shares_key)
 		return (Judgement){VERDICT_IN_PROGRESS, .reason = reason, .slows = true};
 	reason = psprintf("the secrets or the clocks differ, or a login stands in front of the route: "
 	                  "to a signed message %s",
