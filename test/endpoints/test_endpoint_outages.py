@@ -8,7 +8,7 @@ import pytest
 import managed
 from checks import await_until
 from consuming import await_consumer, consumer, publish_all, publish_numbers
-from doctor import await_clean_doctor, await_finding, findings
+from doctor import await_clean_doctor, await_finding, findings, hint
 from endpoint_app import ACCEPTED, Answer, App, dead_letters, define, endpoint_relay
 
 # By consumer: what its route answers while the provider is down.
@@ -98,6 +98,7 @@ def test_a_message_that_has_failed_ten_attempts_is_a_problem_while_others_flow(d
     publish_numbers(db, [1])
     await_consumer(db, acked=1)
     await_finding(db, "consumers", "a message has failed 10 attempts, and is still retried")
+    assert "An outage behind the route needs no call" in hint(db, "consumers")
 
 
 @pytest.mark.long_only

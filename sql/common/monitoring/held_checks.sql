@@ -7,7 +7,7 @@ AS $$
     SELECT concat(
         'The later messages of those keys wait in acemq.held_messages, and all other keys go on.  '
         'See the errors in acemq.dead_letters.  If a message itself is at fault, correct it with '
-        'acemq.dead_letter_retry(), or remove it with acemq.dead_letter_discard().  ',
+        'acemq.dead_letter_retry(id, payload), or remove it with acemq.dead_letter_discard(id).  ',
         CASE WHEN is_endpoint
              THEN 'If the route has answered with a 2xx other than 204, its work may be done, so '
                   'that message needs one of these two calls.  ' END,
