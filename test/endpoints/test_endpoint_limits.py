@@ -37,11 +37,14 @@ def test_a_backlog_passes_nginx_and_loses_no_attempt(db, app, relays, options, b
 
 
 @long_only
-@pytest.mark.parametrize("burst, outcome", [(7, "rejected"), (2, "dead_lettered")])
-def test_a_rejected_message_ends_although_the_limiter_refuses_checks(db, app, burst, outcome):
-    """Only the larger burst has room for a message and a whole series of checks."""
+@pytest.mark.parametrize("rate, burst, outcome", [(20, 7, "rejected"), (4, 2, "dead_lettered")])
+def test_a_rejected_message_ends_although_the_limiter_refuses_checks(db, app, rate, burst, outcome):
+    """Only the larger burst has room for a message and a whole series of checks.
+
+    On a busy machine, the checks themselves can be slower than 20 a second, so the small burst has a lower rate.
+    """
     app.handle = lambda message: Answer(422) if message["id"] == "m20" else ACCEPTED
-    with Limiter(app, rate=20, burst=burst) as limiter, endpoint_relay(db, limiter):
+    with Limiter(app, rate=rate, burst=burst) as limiter, endpoint_relay(db, limiter):
         for name in LIMITED:
             define(db, name, max_attempts=1)
             publish_numbers(db, range(40), name)

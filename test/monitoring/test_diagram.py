@@ -39,6 +39,7 @@ def test_patterns_and_their_problems(db):
     use_every_pattern(db)
     consumers = {
         ("queue echo", "", "consumer echo"), ("consumer echo", "", "function public.echo"),
+        ("queue keys", "", "consumer keys"), ("consumer keys", "", "function public.work"),
         ("queue rows", "", "consumer rows"),
         ("consumer rows", "", "function public.fail")}
     steps = {
