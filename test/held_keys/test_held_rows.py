@@ -300,6 +300,16 @@ def test_the_default_and_what_hold_needs(db):
     assert db.sql("SELECT on_error, dead_letters FROM acemq.consumer") == [(None, "table")]
 
 
+def test_an_ordered_consumer_can_become_a_responder_without_naming_on_error(db):
+    handler(db)
+    handler(db, "RETURN '1';", "answer", "jsonb")
+    call(db, "consumer_define", "q", "q", "handle", json.dumps({"ordered_by": "id"}))
+    with pytest.raises(psycopg2.errors.InvalidParameterValue, match='invalid value for argument "on_error"'):
+        call(db, "consumer_alter", "q", "answer", mode="serve", on_error="hold")
+    call(db, "consumer_alter", "q", "answer", mode="serve")
+    assert db.sql("SELECT mode, on_error FROM acemq.consumer") == [("serve", None)]
+
+
 @pytest.mark.long_only
 def test_a_request_of_a_saga_that_has_waited_in_a_row_holds_nothing_either(db):
     start(db, [0, 1], max_attempts=2, retry_delay="10 ms")

@@ -282,7 +282,9 @@ BEGIN
     IF stored.ordered_by IS NULL OR c.on_error = 'hold' THEN
         c := acemq._consumer_with_hold(c, options);
     END IF;
-    IF c.on_error = 'hold' AND c.ordered_by IS NULL AND options ->> 'on_error' IS NULL THEN
+    -- A stored hold may only have been implied, so it gives way to an option that rules it out.
+    IF c.on_error = 'hold' AND options ->> 'on_error' IS NULL
+       AND (c.ordered_by IS NULL OR c.mode = 'serve') THEN
         c.on_error := NULL;
     END IF;
     IF c.on_error <> 'stop' THEN
