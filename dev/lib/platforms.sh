@@ -46,8 +46,9 @@ platform_here() {
 	"$top/dev/test" "$@"
 }
 
+# The build that the release check's parts share is for this machine's version, and make would take it as it is.
 platform_conda() {
-	PG_CONFIG=$conda_prefix/bin/pg_config "$top/dev/test" "$@"
+	ACEMQ_BUILD='' PG_CONFIG=$conda_prefix/bin/pg_config "$top/dev/test" "$@"
 }
 
 platform_chroot() {

@@ -58,6 +58,15 @@ def test_the_part_versions_runs_on_every_other_version():
     assert said.splitlines() == ["15 quick", "16 quick", "18 quick", "19 --full"]
 
 
+def test_another_version_does_not_get_the_release_checks_build(tmp_path):
+    (tmp_path / "dev").mkdir()
+    (tmp_path / "dev/test").write_text('#!/bin/sh\necho "$PG_CONFIG" "${ACEMQ_BUILD:-a build of its own}"\n')
+    (tmp_path / "dev/test").chmod(0o755)
+    script = f"top={tmp_path} conda_prefix=16; export ACEMQ_BUILD=shared; . ../dev/lib/platforms.sh; platform_conda"
+    said = subprocess.check_output(["bash", "-c", script], cwd=TESTS, text=True)
+    assert said == "16/bin/pg_config a build of its own\n"
+
+
 @pytest.mark.parametrize("arguments", [[], ["no-such-part"], ["product", "docs"], ["product", "--full"],
                                        ["versions", "--on", "19"]])
 def test_a_wrong_call_runs_nothing(arguments):
