@@ -36,9 +36,9 @@ def runtime(name):
 
 
 def build(library):
-    output("clang", "-shared", "-fPIC", "-g", "-O1", "-D_GNU_SOURCE", "-fno-strict-aliasing", "-shared-libasan",
-           "-fsanitize=address,undefined,fuzzer-no-link", "-fno-sanitize-recover=all", f"-I{CORE}", f"-I{SRC}",
-           "-isystem", output(f"{bin_dir()}/pg_config", "--includedir-server"),
+    output("clang", "-std=gnu2x", "-shared", "-fPIC", "-g", "-O1", "-D_GNU_SOURCE", "-fno-strict-aliasing",
+           "-shared-libasan", "-fsanitize=address,undefined,fuzzer-no-link", "-fno-sanitize-recover=all",
+           f"-I{CORE}", f"-I{SRC}", "-isystem", output(f"{bin_dir()}/pg_config", "--includedir-server"),
            "-Wl,-Bsymbolic,--wrap=palloc,--wrap=palloc0,--wrap=repalloc_huge,--wrap=pfree",
            "-o", library, HERE / "fuzz.c",
            *SRC.glob("avro/*.c"), SRC / "base/utf8.c", SRC / "base/server_text.c", CORE / "base/text.c",
