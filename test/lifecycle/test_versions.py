@@ -34,7 +34,8 @@ class Server(PrivateServer):
     def install(self, version):
         """Library and control file of that version, and the way there, as `make install` does: never in place."""
         with open(pg_config("--pkglibdir") + "/acemq.so", "rb") as library:
-            made = library.read().replace(THIS.encode(), version.encode())
+            # The versions of symbols, such as OPENSSL_3.0.0, must stay.
+            made = re.sub(b"(?<!_)" + re.escape(THIS.encode()), version.encode(), library.read())
         with open(self.library + ".new", "wb") as library:
             library.write(made)
         os.chmod(self.library + ".new", 0o755)
