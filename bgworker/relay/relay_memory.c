@@ -197,6 +197,12 @@ memory_keeps_its_id(const OutboxRow *row)
 }
 
 bool
+memory_knows_of_sent_rows(void)
+{
+	return hash_get_num_entries(memory.sent_before) > 0;
+}
+
+bool
 memory_has_alone_rows(void)
 {
 	return memory.nalone > 0;

@@ -21,6 +21,8 @@ extern int memory_overdue_rows(void);
 extern bool memory_has(int64 id);
 /* It has been on the wire, or an attempt is written down: outbox_cancel and its lane know it by its id. */
 extern bool memory_keeps_its_id(const OutboxRow *row);
+/* Some rows have been on the wire and were left in the table since, perhaps by a worker before this one. */
+extern bool memory_knows_of_sent_rows(void);
 /* Some row may have ended a connection. */
 extern bool memory_has_alone_rows(void);
 /* Since when the row that came first could have gone out; 0: there is none. */

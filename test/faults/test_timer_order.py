@@ -6,6 +6,7 @@ import pytest
 
 from checks import await_until
 from cluster import fetch
+from proxy import Proxy
 
 pytestmark = pytest.mark.both_installs
 
@@ -118,3 +119,44 @@ def test_a_backfill_leaves_in_the_order_of_its_times_beside_a_held_key(db, sessi
     for key in range(keys):
         numbers = [int(m.body) for m in messages if m.routing_key == str(key)]
         assert len(numbers) == 200 and numbers == sorted(numbers), key
+
+
+# The first timers of 3,000 keys have failed, and another waits behind each.  Between them are those of 20 free keys.
+TIMERS_OF_ONE_MOMENT = """
+    INSERT INTO acemq.outbox (created_at, not_before, exchange, routing_key, ordering_key, body, attempts,
+                              next_attempt_at)
+    SELECT now() - interval '2 h', now() - interval '1 h', 'orders', key, key, n::text::bytea, has_failed::int,
+           CASE WHEN has_failed THEN now() + interval '1 h' END
+    FROM generate_series(1, %s) series (n),
+         LATERAL (SELECT n < 9000 AND mod(n, 3) <> 0) kind (is_held),
+         LATERAL (SELECT CASE WHEN is_held THEN 'held' || least(n, 9000 - n) ELSE 'free' || mod(n, 20) END,
+                         is_held AND n < 4500) message (key, has_failed)
+    ORDER BY series.n"""
+
+
+@pytest.mark.parametrize("count, new_ids", [(9000, 6000), pytest.param(30_000, 1, marks=pytest.mark.long_only)])
+def test_timers_keep_their_order_beside_failed_ones_after_a_start_in_an_outage(broker, make_database, count, new_ids):
+    """If the extension gives timers new ids meanwhile, the outage ends when all have one, or when the first has."""
+    vhost = broker.vhost()
+    vhost.declare("q", exchange="orders")
+    with Proxy(broker.port) as proxy, make_database({"acemq.url": vhost.url(port=proxy.port),
+                                                     "acemq.retry_delay_max": "1h"}, vhost) as db:
+        db.sql("SELECT acemq.relay_pause()")
+        db.await_state("paused")
+        proxy.shut()
+        proxy.end_links()
+        db.sql(TIMERS_OF_ONE_MOMENT, (count,))
+        free = db.sql("SELECT ordering_key, array_agg(id ORDER BY id) FROM acemq.outbox"
+                      " WHERE ordering_key ~ '^free' GROUP BY 1")
+        db.restart_worker()
+        resumed = db.value("SELECT now() FROM acemq.relay_resume()")
+        await_until(lambda: db.value("SELECT max(id) >= %s OR now() > %s + interval '1 s' FROM acemq.outbox",
+                                     (count + new_ids, resumed)),
+                    what="timers have new ids, or the relay has had the time to give them", interval=0.005)
+        proxy.open()
+
+        await_until(lambda: not db.sql("SELECT FROM acemq.outbox WHERE ordering_key ~ '^free' LIMIT 1"), 120)
+        messages = vhost.drain("q")
+    for key, ids in free:
+        assert [int(m.body) for m in messages if m.routing_key == key] == ids, key
+    assert {m.routing_key for m in messages} == {key for key, _ in free}

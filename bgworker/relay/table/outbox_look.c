@@ -55,6 +55,20 @@ store_next_due(TimestampTz after)
 }
 
 TimestampTz
+store_last_failed_due(TimestampTz after, TimestampTz upto)
+{
+	static SavedPlan statement = {
+	    "SELECT not_before FROM acemq.outbox WHERE retired_at IS NULL AND published_at IS NULL"
+	    " AND not_before OPERATOR(pg_catalog.>) $1 AND not_before OPERATOR(pg_catalog.<=) $2"
+	    " AND attempts OPERATOR(pg_catalog.<>) 0 ORDER BY not_before DESC LIMIT 1",
+	    2,
+	    {TIMESTAMPTZOID, TIMESTAMPTZOID}};
+	Datum values[] = {TimestampTzGetDatum(after), TimestampTzGetDatum(upto)};
+
+	return look_up_time(&statement, values);
+}
+
+TimestampTz
 store_oldest_stuck(void)
 {
 	static SavedPlan statement = {"SELECT created_at FROM acemq.outbox WHERE " OUTBOX_IS_STUCK

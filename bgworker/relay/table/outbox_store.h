@@ -57,6 +57,8 @@ extern StoreScan store_scan_due(TimestampTz from, int64 after_id, TimestampTz up
                                 void *arg);
 /* The next not_before after that time, 0 when there is none. */
 extern TimestampTz store_next_due(TimestampTz after);
+/* The last not_before in (after, upto] of a row that has failed, 0 when there is none. */
+extern TimestampTz store_last_failed_due(TimestampTz after, TimestampTz upto);
 /* The first not_before among the timers with from <= id <= upto, 0 when there is none. */
 extern TimestampTz store_first_due(int64 from, int64 upto);
 
