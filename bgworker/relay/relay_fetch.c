@@ -254,6 +254,9 @@ stays_in_table(FetchState *state, Lane *lane, const OutboxRow *row)
 		if (!lane->held || row->id < lane->held_row)
 			lane_hold(lane, row, until);
 		memory_leave_row(lane, row);
+		/* The forward scan may have taken in later rows, which would keep their room from other lanes. */
+		if (state->source == SOURCE_DUE)
+			memory_give_back(lane);
 		lane_suspect(lane);
 		return true;
 	}

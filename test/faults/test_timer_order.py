@@ -160,3 +160,20 @@ def test_timers_keep_their_order_beside_failed_ones_after_a_start_in_an_outage(b
     for key, ids in free:
         assert [int(m.body) for m in messages if m.routing_key == key] == ids, key
     assert {m.routing_key for m in messages} == {key for key, _ in free}
+
+
+def test_keys_that_failed_timers_hold_delay_no_other_after_a_start(db, session):
+    """Each of those keys also has an ordinary message, which the relay may read before it finds the timer (G6)."""
+    db.configure(retry_delay_max="1h")
+    db.sql("SELECT acemq.relay_pause()")
+    db.await_state("paused")
+    db.sql("""
+        SELECT acemq.outbox_add('orders', 'k', '0', ordering_key => n::text) FROM generate_series(1, 3000) n;
+        INSERT INTO acemq.outbox (not_before, exchange, routing_key, ordering_key, body, attempts, next_attempt_at)
+        SELECT now() - interval '1 h', 'orders', 'k', n, '0', 1, now() + interval '1 h'
+        FROM generate_series(1, 3000) n;
+        SELECT acemq.outbox_add('orders', 'k', '1', ordering_key => 'free') FROM generate_series(1, 100)""")
+    db.restart_worker()
+    db.sql("SELECT acemq.relay_resume()")
+    await_until(lambda: not db.sql("SELECT FROM acemq.outbox WHERE ordering_key = 'free' LIMIT 1"), 30, db.status)
+    assert [m.body for m in db.vhost.drain("q")].count(b"1") == 100
