@@ -58,7 +58,8 @@ DECLARE
                 ('{2, 0, 0}', false, CASE WHEN to_regclass('acemq.settings') IS NOT NULL THEN '{identity}' END),
                 ('{2, 0, 0}', false, '{broker_loss, state_view}'),
                 ('{2, 1, 0}', false, '{declaration_result}'),
-                ('{3, 0, 0}', false, '{consumer_position, dead_letter, deploy_schema}')
+                ('{3, 0, 0}', false, '{consumer_position, dead_letter, deploy_schema}'),
+                ('{4, 0, 0}', false, '{}')
             ) AS migrations (release, readable, tables), unnest(tables::text[]) name
             WHERE release::integer[] > installed_release GROUP BY name) altered);
     changed_views constant oid[] := ARRAY(
