@@ -57,13 +57,27 @@ BEGIN
         RETURN ROW('AQ001',
                    format('subject "%s" %s %s, since the deploy no longer names that subject',
                           subject, acemq._error_text('unknown_version'), version),
-                   'Deploy a release that registers it, or call acemq.schema_stop_check().'
-                  )::acemq._refusal;
+                   'Deploy a release that registers it, or call acemq.schema_stop_check().',
+                   NULL)::acemq._refusal;
     END IF;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION acemq._guard_refusal IS
     'internal: the error for a message that only a release which was rolled back could read, or null';
+
+-- It is 0 if the message would pass unchecked, and null if no known schema can read it.  This must
+-- agree with _received_refusal(), because a message that waits goes on when the result changes.
+CREATE OR REPLACE FUNCTION acemq._reading_schema(
+    consumer text, deploy text, subject text, version integer, oldest_reader bigint)
+    RETURNS bigint LANGUAGE plpgsql STABLE
+AS $$
+BEGIN
+    RETURN (SELECT CASE WHEN NOT c.is_enforced OR NOT c.has_validator AND c.chosen IS NOT NULL THEN 0
+                        WHEN c.chosen IS NOT NULL THEN c.id END
+            FROM acemq._nearest_named($2, $3, $4), acemq._schema_choice($3, $4, true, nearest, $5) c);
+END $$;
+COMMENT ON FUNCTION acemq._reading_schema IS
+    'internal: the id of the schema against which a consumer checks a version';
 
 -- ---- messages that repeat the type of another ----
 
@@ -166,10 +180,12 @@ BEGIN
     END IF;
     oldest_reader := substring(facts ->> 'acemq-oldest-reader' FROM '^[0-9]{1,18}$')::bigint;
     refusal := acemq._guard_refusal(subject, version, oldest_reader, facts);
-    IF refusal.message IS NOT NULL THEN
-        RETURN refusal;
+    IF refusal.message IS NULL THEN
+        refusal := acemq._schema_verdict(subject, version, payload, true, true, nearest_named, oldest_reader);
     END IF;
-    refusal := acemq._schema_verdict(subject, version, payload, true, true, nearest_named, oldest_reader);
+    IF refusal.sqlstate = 'AQ001' THEN
+        refusal.awaits := acemq._awaited_schema(facts ->> 'consumer', deploy, subject, version, oldest_reader);
+    END IF;
     IF payload IS NULL AND refusal.sqlstate = '22023' THEN
         refusal.message := format('%s (%s)', refusal.message,
                                   (acemq._parse_payload(acemq._without_bom(body))).problem);
@@ -187,75 +203,3 @@ BEGIN
     RETURN hash_array_extended(ARRAY(SELECT DISTINCT subject FROM acemq.schema_validator ORDER BY 1), 0);
 END $$;
 COMMENT ON FUNCTION acemq._subjects_digest IS 'internal: a number that changes with the checked subjects';
-
--- ---- going on after an unknown version ----
-
--- Null unless a consumer has stopped at a version that it did not know.  The error of _schema_verdict()
--- or _guard_refusal() then begins like this, and may go on in one of these ways:
---
---   could not be handled: subject "paid" has no JSON schema of version 3
---       , and only version 2 or later can read it
---       , so version 1 was tried: ...
---       , since the deploy no longer names that subject
-CREATE OR REPLACE FUNCTION acemq._has_awaited_version(consumer uuid, deploy text, error text)
-    RETURNS boolean LANGUAGE plpgsql
-AS $$
-#variable_conflict use_variable
-DECLARE
-    before_subject constant text := acemq._error_text('unusable') || ': subject "';
-    after_subject constant text := format('" %s ', acemq._error_text('unknown_version'));
-    subject constant text := substr(split_part(error, after_subject, 1), length(before_subject) + 1);
-    numbers constant text[] := regexp_match(
-        split_part(error, after_subject, 2),
-        '^([0-9]+)(, and only version ([0-9]+)|, so version ([0-9]+)|(, since the deploy no longer)){0,1}');
-    choice record;
-BEGIN
-    IF numbers IS NULL OR NOT starts_with(error, before_subject) THEN
-        RETURN NULL;
-    ELSIF NOT EXISTS (SELECT FROM acemq.schema_versions(subject)) THEN
-        RETURN NULL;  -- The subject is unprintable, and the error does not have its exact text.
-    ELSIF numbers[5] IS NOT NULL AND EXISTS (
-        SELECT FROM acemq.schema_guard g WHERE g.subject = subject AND g.consumer = $1 AND g.is_active) THEN
-        RETURN false;
-    END IF;
-    SELECT c.* INTO choice
-    FROM acemq._nearest_named(deploy, subject, numbers[1]::integer),
-         acemq._schema_choice(subject, numbers[1]::integer, true, nearest, numbers[3]::bigint) c;
-    RETURN NOT choice.is_enforced
-        OR choice.chosen IS NOT NULL AND choice.chosen IS DISTINCT FROM numbers[4]::integer;
-END $$;
-COMMENT ON FUNCTION acemq._has_awaited_version IS
-    'internal: whether the version at which a consumer has stopped would now be checked otherwise';
-
--- The hosts call this while a consumer is stopped.  If the registration did, it would keep the
--- consumer's row locked, and would miss a consumer that stops just before its commit.
---
--- An endpoint waits for consumer_resume(), because the deploy that registers a version runs before the
--- application's old instances have gone.
-CREATE OR REPLACE FUNCTION acemq._resume_at_known_versions(OUT is_any_waiting boolean)
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off
-AS $$
-DECLARE
-    halt record;
-    is_known boolean;
-BEGIN
-    is_any_waiting := false;
-    FOR halt IN
-        SELECT c.id, c.xmin::text AS generation, c.deploy,
-               coalesce(c.stopped ->> 'error', substring(p.error FROM '^failed at offset [0-9]+: (.*)')) AS error
-        FROM acemq.consumer c LEFT JOIN acemq.consumer_position p ON p.consumer = c.id
-        WHERE (c.stopped IS NOT NULL OR p.error IS NOT NULL) AND NOT acemq._is_endpoint(c.handler)
-    LOOP
-        is_known := acemq._has_awaited_version(halt.id, halt.deploy COLLATE "default", halt.error);
-        CONTINUE WHEN is_known IS NULL;
-        IF is_known AND EXISTS (SELECT FROM acemq.consumer c WHERE c.id = halt.id
-                                AND c.xmin::text = halt.generation FOR UPDATE SKIP LOCKED) THEN
-            UPDATE acemq.consumer SET stopped = NULL WHERE id = halt.id;
-            UPDATE acemq.consumer_position SET error = NULL WHERE consumer = halt.id;
-        ELSE
-            is_any_waiting := true;
-        END IF;
-    END LOOP;
-END $$;
-COMMENT ON FUNCTION acemq._resume_at_known_versions IS
-    'internal: ends the stops at versions that have become known, and tells whether others remain';

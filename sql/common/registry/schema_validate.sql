@@ -188,13 +188,16 @@ BEGIN
         RETURN NULL;  -- A library has written this version.
     ELSIF validator.subject IS NULL THEN
         RETURN ROW('AQ001', concat(unknown, choice.reason),
-                   'Register that version with acemq.schema_register_as(), or send another one.'
-                  )::acemq._refusal;
+                   'Register that version with acemq.schema_register_as(), or send another one.',
+                   NULL)::acemq._refusal;
     END IF;
 
     refusal := acemq._validator_refusal(validator, payload);
     IF refusal.message IS NOT NULL AND choice.chosen <> version THEN
         refusal.message := format('%s, so version %s was tried: %s', unknown, choice.chosen, refusal.message);
+        IF is_received AND needs_validator THEN
+            refusal.sqlstate := 'AQ001';
+        END IF;
     END IF;
     RETURN refusal;
 END $$;

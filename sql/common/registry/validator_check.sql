@@ -81,7 +81,7 @@ BEGIN
         format('the payload does not fit version %s of subject "%s": %s',
                validator.version, validator.subject, breach),
         'Correct the payload.  If a serializer wrote it, a generated schema may be wrong: register a '
-        'new version, and pass that as "version".')::acemq._refusal END;
+        'new version, and pass that as "version".', NULL)::acemq._refusal END;
 END $$;
 COMMENT ON FUNCTION acemq._validator_refusal IS
     'internal: the error for a payload that breaks a validator; null if it fits';

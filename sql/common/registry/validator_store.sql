@@ -80,7 +80,7 @@ BEGIN
     BEGIN
         fresh := acemq._validator_compile(entry);
         unknown := acemq._json_first_unknown(fresh.nodes);
-        problem := ROW('0A000', unknown ->> 'problem', unknown ->> 'hint')::acemq._refusal;
+        problem := ROW('0A000', unknown ->> 'problem', unknown ->> 'hint', NULL)::acemq._refusal;
     EXCEPTION WHEN SQLSTATE 'AQ009' OR program_limit_exceeded OR feature_not_supported THEN
         GET STACKED DIAGNOSTICS problem.sqlstate = RETURNED_SQLSTATE, problem.message = MESSAGE_TEXT,
                                 problem.hint = PG_EXCEPTION_HINT;
