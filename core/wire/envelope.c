@@ -59,6 +59,8 @@ add_reserved(const Envelope *envelope, WireTable *table)
 	add_if_given(table, "x-acemq-causation", envelope->causation_id);
 	add_if_given(table, "x-acemq-origin", envelope->origin);
 	add_if_given(table, REPLY_TO_HEADER, envelope->reply_to);
+	if (envelope->ordering_key != NULL)
+		wire_table_add_string(table, HEADER_ORDERING_KEY, envelope->ordering_key);
 }
 
 /* A header of the application never doubles one of ours: drop `name` from position `from` on. */
@@ -86,4 +88,6 @@ envelope_headers(const Envelope *envelope, WireTable *table)
 	header_json_to_table(envelope->headers, table);
 	if (envelope->reply_to != NULL && envelope->reply_to[0] != '\0')
 		drop_header(table, ours, REPLY_TO_HEADER);
+	if (envelope->ordering_key != NULL)
+		drop_header(table, ours, HEADER_ORDERING_KEY);
 }

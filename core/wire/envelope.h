@@ -22,6 +22,9 @@
 /* The oldest version of the JSON schema that can read the message; absent if all can. */
 #define HEADER_OLDEST_READER "acemq-oldest-reader"
 
+/* The sender's ordering key, by which a consumer keeps the order that the relay has kept. */
+#define HEADER_ORDERING_KEY "ordering-key"
+
 /* Everything is in UTF-8 and zero-terminated; NULL means "use the default" or "absent", as said. */
 typedef struct Envelope
 {
@@ -33,6 +36,7 @@ typedef struct Envelope
 	const char *causation_id;   /* NULL: no header */
 	const char *origin;         /* NULL: no header */
 	const char *reply_to;       /* NULL: no header; else acemq-reply-to (and the property, set by the caller) */
+	const char *ordering_key;   /* NULL: no header.  The empty string is a key too */
 	TimestampTz first_seen;
 	TimestampTz due_at; /* no header unless it is after first_seen */
 	Jsonb *headers;     /* NULL: none */

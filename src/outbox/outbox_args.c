@@ -282,7 +282,7 @@ static const TextRule text_rules[] = {
     [ARG_CAUSATION_ID] = {"causation_id", false, true, 0},
     [ARG_CONTENT_TYPE] = {"content_type", false, true, ACEMQ_MAX_SHORTSTR},
     [ARG_REPLY_TO] = {"reply_to", false, true, ACEMQ_MAX_SHORTSTR},
-    /* Not on the wire, but in an index, whose rows have to fit on a page. */
+    /* It must fit into an index entry, and its header into the room that acemq.max_headers_size leaves. */
     [ARG_ORDERING_KEY] = {"ordering_key", false, false, ACEMQ_MAX_SHORTSTR},
 };
 

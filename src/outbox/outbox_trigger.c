@@ -39,9 +39,6 @@
 
 PG_FUNCTION_INFO_V1(acemq_outbox_trigger);
 
-/* Lets a consumer keep the order that the relay keeps. */
-#define ORDERING_HEADER "ordering-key"
-
 /* Begins a list of the columns to send.  A list without it names those to omit. */
 #define SEND_ONLY "only:"
 
@@ -419,17 +416,6 @@ event_body(const Source *source, const Operation *operation, TupleTableSlot *bef
 	return cstring_to_text_with_len(body.data, body.len);
 }
 
-/* The event's only header of its own. */
-static Jsonb *
-event_headers(const char *key)
-{
-	JsonbPair pair = {.key = {.type = jbvString, .val.string = {sizeof(ORDERING_HEADER) - 1, ORDERING_HEADER}},
-	                  .value = {.type = jbvString, .val.string = {(int) strlen(key), unconstify(char *, key)}}};
-	JsonbValue object = {.type = jbvObject, .val.object = {1, &pair}};
-
-	return JsonbValueToJsonb(&object);
-}
-
 /* Add one event, with the checks and defaults of outbox_add(). */
 static void
 add_event(const Source *source, const Operation *operation, TupleTableSlot *before, TupleTableSlot *after)
@@ -439,7 +425,6 @@ add_event(const Source *source, const Operation *operation, TupleTableSlot *befo
 	    [ARG_EXCHANGE] = source->exchange,
 	    [ARG_ROUTING_KEY] = cstring_to_text(psprintf("%s.%s", source->prefix, operation->routing_suffix)),
 	    [ARG_PAYLOAD] = event_body(source, operation, before, after),
-	    [ARG_HEADERS] = event_headers(key),
 	    [ARG_ORDERING_KEY] = cstring_to_text(key),
 	};
 

@@ -43,7 +43,8 @@ PG_FUNCTION_INFO_V1(acemq_test_run_as);
 
 #define SELECT_ROWS                                                                                                    \
 	"SELECT m FROM (SELECT id, message_id, exchange, routing_key, type, version, correlation_id, causation_id,"        \
-	" origin, reply_to, created_at, headers, content_type, persistent, COALESCE(priority, -1) AS priority,"            \
+	" origin, reply_to, created_at, acemq._with_ordering_key(headers, ordering_key) AS headers, content_type,"         \
+	" persistent, COALESCE(acemq._sent_priority(priority, ordering_key), -1) AS priority,"                             \
 	" expiration::text, properties, body FROM acemq.outbox"                                                            \
 	" WHERE (message_id, exchange, routing_key, body) IS NOT NULL) m"
 

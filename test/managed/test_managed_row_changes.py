@@ -44,7 +44,7 @@ TAKE_EVENTS = """
     WITH taken AS (DELETE FROM acemq.outbox RETURNING *)
     SELECT exchange, routing_key, content_type,
            regexp_replace(convert_from(body, 'UTF8'), '[0-9]{13},"source":{"db":"' || current_database(), ''),
-           headers = jsonb_build_object('ordering-key', ordering_key), ordering_key
+           headers IS NULL, ordering_key
     FROM taken ORDER BY id"""
 
 

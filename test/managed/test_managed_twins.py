@@ -71,7 +71,7 @@ def test_row_changes(both):
         CREATE TRIGGER b AFTER TRUNCATE ON t EXECUTE FUNCTION acemq.outbox_trigger('e', 'prefix');
         UPDATE t SET id = 4; TRUNCATE t;
         SELECT routing_key, regexp_replace(convert_from(body, 'UTF8'), '[0-9]{13}|extension|plain', '', 'g'),
-               min(id) OVER (PARTITION BY ordering_key), headers -> 'ordering-key' = to_jsonb(ordering_key)
+               min(id) OVER (PARTITION BY ordering_key), headers
         FROM acemq.outbox ORDER BY id"""
     expected = fetch(both[0], changes)
     assert len(expected) == 10 and fetch(both[1], changes) == expected

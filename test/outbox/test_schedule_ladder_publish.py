@@ -111,7 +111,7 @@ def test_what_lies_on_a_rung(db, ladder, queue):
 def test_every_option_on_a_rung(db, ladder):
     message_id = schedule(db, "2 h", "", "letters", "plain", type="mail.letter", message_id="letter-1",
                           correlation_id="basket-3", causation_id="click-9", version=2, content_type="text/plain",
-                          priority=7, reply_to="answers", ordering_key="acme")
+                          priority=7, reply_to="answers")
     message = db.vhost.get("acemq.schedule.1h")
     assert message_id == "letter-1"
     assert message.body == b"plain"

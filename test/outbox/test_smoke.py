@@ -64,7 +64,7 @@ def test_every_option(db, queue):
     message_id = db.value("""
         SELECT acemq.outbox_add('orders', 'order.placed', 'plain', type => 'order.placed.v2', message_id => 'order-17',
             correlation_id => 'basket-3', causation_id => 'click-9', version => 2, content_type => 'text/plain',
-            priority => 7, expiration => '90 s', reply_to => 'answers', persistent => false, ordering_key => 'acme')""")
+            priority => 7, expiration => '90 s', reply_to => 'answers', persistent => false)""")
     message = db.vhost.get(queue)
 
     assert message_id == "order-17"

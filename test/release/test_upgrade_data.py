@@ -77,9 +77,9 @@ def test_messages_are_sent(shop, broker):
     assert messages["order-1"].body == b'{"id": 1}'
     assert bytes(shop.value("SELECT acemq.claim_check_decode(%s)", (messages["checked"].body,))) == b"\1\2\3\4"
     full = messages["all-options"]
-    assert (full.body, full.properties.content_type, full.properties.priority) == (b"\0\xff", "image/png", 5)
+    assert (full.body, full.properties.content_type, full.properties.priority) == (b"\0\xff", "image/png", None)
     assert (full.properties.expiration, full.properties.reply_to) == ("3600000", "answers")
-    assert full.headers.items() >= {"tenant": "Zürich", "items": 3, "x-acemq-version": 2}.items()
+    assert full.headers.items() >= {"tenant": "Zürich", "items": 3, "x-acemq-version": 2, "ordering-key": "k"}.items()
 
     assert shop.sql("SELECT message_id, attempts FROM stuck") == [("retired", 1)]
     assert as_role(shop, "had_operator", "SELECT acemq.outbox_release('retired')") == [(True,)]

@@ -24,6 +24,9 @@
 #include "outbox/outbox_table.h"
 #include "topology/holds.h"
 
+/* Among a row's headers, this keeps its ordering key off the wire, as in acemq._with_ordering_key(). */
+#define LANE_ONLY_MARK "acemq-lane-only"
+
 /* Of a tuple, each where OutboxColumn has it; what a SELECT adds comes after them. */
 typedef struct Fields
 {
@@ -69,7 +72,8 @@ outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
 	}
 	row->envelope.version = (int) read_int(&fields, OUTBOX_VERSION, INT4OID, 1);
 	row->expiration = read_int(&fields, OUTBOX_EXPIRATION, INT8OID, -1);
-	row->priority = (int) read_int(&fields, OUTBOX_PRIORITY, INT2OID, -1);
+	/* With a priority, a message would pass the earlier ones of its key in the queue. */
+	row->priority = fields.nulls[OUTBOX_ORDERING_KEY] ? (int) read_int(&fields, OUTBOX_PRIORITY, INT2OID, -1) : -1;
 	row->persistent = DatumGetBool(fields.values[OUTBOX_PERSISTENT]);
 	row->mandatory = fields.nulls[OUTBOX_MANDATORY] || DatumGetBool(fields.values[OUTBOX_MANDATORY]);
 	row->encoded = !fields.nulls[OUTBOX_PROPERTIES];
@@ -96,6 +100,13 @@ outbox_row_read(OutboxRow *row, HeapTuple tuple, TupleDesc desc)
 }
 
 static bool
+has_header(Jsonb *headers, const char *name)
+{
+	return headers != NULL && JB_ROOT_IS_OBJECT(headers) &&
+	       getKeyJsonValueFromContainer(&headers->root, name, (int) strlen(name), &(JsonbValue){0}) != NULL;
+}
+
+static bool
 has_more_keys(const Fields *fields)
 {
 	Jsonb *headers;
@@ -109,8 +120,7 @@ has_more_keys(const Fields *fields)
 	if (fields->nulls[OUTBOX_HEADERS])
 		return false;
 	headers = DatumGetJsonbP(fields->values[OUTBOX_HEADERS]);
-	return JB_ROOT_IS_OBJECT(headers) && (getKeyJsonValueFromContainer(&headers->root, "CC", 2, NULL) != NULL ||
-	                                      getKeyJsonValueFromContainer(&headers->root, "BCC", 3, NULL) != NULL);
+	return has_header(headers, "CC") || has_header(headers, "BCC");
 }
 
 static bool
@@ -291,6 +301,8 @@ outbox_row_keep(const OutboxRow *row, HeapTuple tuple, TupleDesc desc, MemoryCon
 	copy->envelope.causation_id = copy_text(&next, row->envelope.causation_id);
 	copy->envelope.reply_to = copy_text(&next, row->envelope.reply_to);
 	copy->ordering_key = copy_text(&next, row->ordering_key);
+	if (!has_header(copy->envelope.headers, LANE_ONLY_MARK))
+		copy->envelope.ordering_key = copy->ordering_key;
 	copy->envelope.message_id = copy->message_id;
 	copy->envelope.routing_key = copy->routing_key;
 	copy->envelope.first_seen = row->created_at;

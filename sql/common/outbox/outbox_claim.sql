@@ -235,14 +235,14 @@ BEGIN
             SELECT id::bigint, message_id::text, exchange::text, routing_key::text, content_type::text, headers::jsonb, body::bytea,
                    priority::integer, expiration::bigint, reply_to::text, attempts::integer, persistent::boolean, type::text,
                    version::integer, correlation_id::text, causation_id::text, origin::text, created_at::timestamptz,
-                   ladder_due_at::timestamptz,
+                   ordering_key::text, ladder_due_at::timestamptz,
                    greatest(not_before, ladder_due_at, CASE WHEN attempts = 0 THEN next_attempt_at END)::timestamptz
             FROM acemq.outbox WHERE id = ANY (($1 #>> '{}')::bigint[])
             $q$, to_jsonb(locked::text))
              AS r (id bigint, message_id text, exchange text, routing_key text, content_type text, headers jsonb, body bytea,
                    priority integer, expiration bigint, reply_to text, attempts integer, persistent boolean, type text,
                    version integer, correlation_id text, causation_id text, origin text, created_at timestamptz,
-                   ladder_due_at timestamptz, due_at timestamptz) USING (id)
+                   ordering_key text, ladder_due_at timestamptz, due_at timestamptz) USING (id)
         WHERE is_free ORDER BY place
     LOOP
         CONTINUE WHEN o.lane COLLATE "C" = ANY (failed_lanes);
@@ -255,7 +255,8 @@ BEGIN
             IF o.headers IS NOT NULL THEN
                 PERFORM acemq._check_stored_headers(o.headers);
             END IF;
-            headers := acemq._envelope(o.headers, o.message_id, o.type, o.version, o.correlation_id, o.causation_id, o.origin,
+            headers := acemq._envelope(acemq._with_ordering_key(o.headers, o.ordering_key),
+                o.message_id, o.type, o.version, o.correlation_id, o.causation_id, o.origin,
                 o.reply_to, o.created_at, o.exchange, o.routing_key, o.content_type, CASE WHEN rung IS NOT NULL THEN o.ladder_due_at END);
             IF o.due_at > o.created_at THEN
                 headers := headers || jsonb_build_object('x-acemq-due-at', floor(extract(epoch FROM o.due_at) * 1000));
@@ -276,7 +277,7 @@ BEGIN
         routing_key := coalesce(rung, o.routing_key);
         content_type := CASE WHEN rung IS NULL THEN o.content_type ELSE 'application/octet-stream' END;
         body := o.body;
-        priority := o.priority;
+        priority := acemq._sent_priority(o.priority::smallint, o.ordering_key);
         expiration := o.expiration;
         reply_to := o.reply_to;
         attempts := abs(o.attempts);

@@ -92,10 +92,12 @@ BEGIN
                               acemq._error_text('channel_closed') || ': NOT_FOUND'])) IS NOT TRUE END,
                old_leases[place] IS NOT NULL, at, created_at, greatest(created_at, not_before),
                ladder_due_at, message_id, exchange, routing_key, content_type, type, version,
-               correlation_id, causation_id, origin, reply_to, priority, expiration::text, persistent,
-               mandatory,
-               CASE WHEN reply_to <> '' AND jsonb_typeof(headers) = 'object'
-                    THEN headers - 'acemq-reply-to' ELSE headers END,
+               correlation_id, causation_id, origin, reply_to,
+               acemq._sent_priority(priority, ordering_key), expiration::text, persistent, mandatory,
+               CASE WHEN properties IS NOT NULL THEN headers
+                    WHEN reply_to <> '' AND jsonb_typeof(headers) = 'object'
+                    THEN acemq._with_ordering_key(headers - 'acemq-reply-to', ordering_key)
+                    ELSE acemq._with_ordering_key(headers, ordering_key) END,
                properties, body
         FROM leased ORDER BY place;
     END IF;

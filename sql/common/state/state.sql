@@ -123,9 +123,11 @@ BEGIN
            FILTER (WHERE t.queue IS NULL)
     INTO highest, payloads, lanes FROM stamped;
     IF highest IS NOT NULL THEN
+        -- The header is a mark that keeps the lanes off the wire: see _with_ordering_key().
         ignored := acemq._add_many(
             CASE WHEN t.queue IS NULL THEN t.exchange ELSE '' END COLLATE "default",
-            coalesce(t.queue, type), payloads, type, version => t.version, ordering_keys => lanes);
+            coalesce(t.queue, type), payloads, type, version => t.version, ordering_keys => lanes,
+            headers => CASE WHEN t.queue IS NULL THEN jsonb '{"acemq-lane-only": null}' END);
     END IF;
     RETURN highest;
 END $$;

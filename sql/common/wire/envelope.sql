@@ -6,6 +6,25 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._without_nulls IS 'internal: a JSON object without its own null members; nested ones stay';
 
+-- The relay adds the header, so a waiting row does not store its key twice.
+--
+-- A published view has a lane for each id, but its receivers must not hold a key: a later revision
+-- has to heal a bad one.  So its rows have the mark "acemq-lane-only", a null that is never sent.
+CREATE OR REPLACE FUNCTION acemq._with_ordering_key(headers jsonb, ordering_key text) RETURNS jsonb
+    LANGUAGE sql STABLE
+    RETURN CASE WHEN ordering_key IS NULL OR jsonb_exists(headers, 'acemq-lane-only') THEN headers
+                WHEN headers IS NULL THEN jsonb_build_object('ordering-key', ordering_key)
+                ELSE headers || jsonb_build_object('ordering-key', ordering_key) END;
+COMMENT ON FUNCTION acemq._with_ordering_key IS
+    'internal: the headers of a row of the outbox, with its ordering key';
+
+-- With a priority, a message would pass the earlier ones of its key in the queue.
+CREATE OR REPLACE FUNCTION acemq._sent_priority(priority smallint, ordering_key text)
+    RETURNS smallint LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN ordering_key IS NULL THEN priority END;
+COMMENT ON FUNCTION acemq._sent_priority IS
+    'internal: the priority with which a row of the outbox is sent';
+
 -- It has no subquery, so that it is inlined.
 CREATE OR REPLACE FUNCTION acemq._envelope(
     headers jsonb, message_id text, type text, version integer, correlation_id text, causation_id text, origin text,

@@ -26,7 +26,7 @@
 --   causation_id    id of the message that caused this one
 --   version         version of the payload's schema, at least 1
 --   content_type    default: application/json, for bytea application/octet-stream; at most 255 bytes
---   priority        0 to 255; on the wire only if given
+--   priority        0 to 255; on the wire only if given, and if there is no ordering_key
 --   expiration      0 to 4294967295 milliseconds, rounded up to whole ones; on the wire only if given
 --   reply_to        property and header acemq-reply-to (one of that name in headers is dropped); at most 255 bytes
 --   persistent      false: the broker may keep it in memory only

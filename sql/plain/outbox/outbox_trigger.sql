@@ -312,7 +312,7 @@ BEGIN
                    translate(left(operation, 1), 'i', 'c'),
                    floor(extract(epoch FROM clock_timestamp()) * 1000),
                    to_json(current_database()), to_json(schema_name), to_json(table_name))::json,
-            headers => jsonb_build_object('ordering-key', lane), ordering_key => lane);
+            ordering_key => lane);
     END LOOP;
 
     IF last_id <> 'unreadable' THEN

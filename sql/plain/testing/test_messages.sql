@@ -12,6 +12,8 @@ COMMENT ON FUNCTION acemq._json_payload IS 'internal: a body as JSON, or null if
 CREATE OR REPLACE FUNCTION acemq._wire_properties(o acemq.outbox) RETURNS bytea LANGUAGE plpgsql AS $$
 BEGIN
     o.ladder_due_at := NULL;
+    o.headers := acemq._with_ordering_key(o.headers, o.ordering_key);
+    o.priority := acemq._sent_priority(o.priority, o.ordering_key);
     RETURN coalesce(o.properties, acemq._amqp_properties(jsonb_build_object(
         'content_type', o.content_type, 'message_id', o.message_id, 'reply_to', o.reply_to, 'priority', o.priority,
         'delivery_mode', CASE WHEN o.persistent THEN 2 ELSE 1 END, 'expiration', o.expiration::text,
