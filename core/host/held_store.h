@@ -16,6 +16,7 @@
 /* The negative values of HeldRow.wait_us. */
 #define HELD_NO_MORE        (-1)
 #define HELD_BY_DEAD_LETTER (-2)
+#define HELD_LIST_AGAIN     (-3) /* the only row of a list that has changed rows instead; its id is the next `before` */
 
 /*
  * A row of acemq._held_read(): a message, or with the id 0 the state of a lane.  A list has

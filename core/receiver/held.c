@@ -38,8 +38,10 @@
 
 /* So many dead letters suggest a bad release, which would otherwise move the whole queue into the table. */
 #define MAX_DEAD_LETTERS 10000
-#define STOP_PROBLEM                                                                                                   \
-	"dead letters hold " CppAsString2(MAX_DEAD_LETTERS) " keys; fix the cause and call acemq.consumer_resume()"
+#define STOP_ADVICE                                                                                                    \
+	"fix the cause and call acemq.consumer_resume(); those whose work an endpoint may have done first need "           \
+	"acemq.dead_letter_retry() or acemq.dead_letter_discard()"
+#define STOP_PROBLEM "dead letters hold " CppAsString2(MAX_DEAD_LETTERS) " keys; " STOP_ADVICE
 
 /*
  * Finds the rows of a commit whose answer was lost, and the keys whose dead letter was deleted by
@@ -93,10 +95,12 @@ struct Held
 	Timetable timetable; /* an entry counts only if it has its key's time */
 	bool is_blocked;     /* the unknown lane waits for other keys */
 
-	bool is_listed;
-	TimestampTz list_at;
+	bool is_listed;      /* every key that has rows is known */
+	TimestampTz list_at; /* when the next listing begins */
+	TimestampTz page_at; /* no page is read before this */
 	uint32 listing;
-	int64 list_start; /* the first lane of the next page */
+	int64 list_start;    /* the first lane of the next page; PG_INT64_MIN between two listings */
+	int64 upkeep_before; /* the id from which SQL goes on giving up stale lanes; 0: from the newest row */
 
 	bool must_mark; /* Delivery.is_held is set for some, or may have to be */
 	uint32 search;
@@ -273,12 +277,13 @@ transact(Held *held, void (*work)(void *), void *argument, const char *activity,
 
 /* ---- beginning and end ---- */
 
+/* Rows may be in lanes that are not held, so nothing may run until a new listing has ended. */
 static void
-restart_listing(Held *held, TimestampTz at)
+discard_listing(Held *held)
 {
-	held->list_at = at;
+	held->is_listed = false;
+	held->list_at = held->page_at = 0;
 	held->list_start = PG_INT64_MIN;
-	held->listing++;
 }
 
 Held *
@@ -293,7 +298,7 @@ held_create(Backlog *backlog, const ConsumerSpec *definition, Pacing *pacing, Co
 	dlist_init(&held->loaded);
 	initStringInfo(&held->finished);
 	initStringInfo(&held->returned);
-	restart_listing(held, 0);
+	discard_listing(held);
 	MemoryContextSwitchTo(caller);
 	return held;
 }
@@ -322,12 +327,17 @@ held_free(Held *held)
 }
 
 void
-held_doubt(Held *held)
+held_doubt(Held *held, bool has_new_rule)
 {
 	dlist_iter iter;
 
-	held->is_listed = false;
-	restart_listing(held, 0);
+	/*
+	 * A retry or a discard adds no key, so the free keys go on.  A listing that has begun is
+	 * finished first, or frequent calls would keep each one from its end.
+	 */
+	held->list_at = 0;
+	if (has_new_rule)
+		discard_listing(held);
 
 	/* A loaded row may have been discarded or corrected. */
 	dlist_foreach (iter, &held->loaded)
@@ -445,15 +455,17 @@ end_listing(Held *held, StepClock *clock)
 	{
 		key->after = 0; /* a deploy may have brought older rows */
 		if (key->listing != held->listing)
+		{
+			take_state(held, key, &(HeldRow){.wait_us = HELD_NO_MORE});
 			fetch_by(held, key, clock->now);
+		}
 	}
 	held->is_listed = true;
+	held->list_start = PG_INT64_MIN;
 
 	/* A consumer without ordered_by adds no rows, and has none unless it has inherited them. */
-	if (held->definition->ordered_by == NULL && held->count == 0)
-		restart_listing(held, DT_NOEND);
-	else
-		restart_listing(held, TimestampTzPlusMilliseconds(clock->now, LIST_EVERY_MS));
+	if (held->definition->ordered_by == NULL && held->count == 0 && held->list_at != 0)
+		held->list_at = DT_NOEND;
 }
 
 /* The first page of a listing also puts the consumer's rows in order. */
@@ -464,25 +476,56 @@ put_upkeep(Held *held, StringInfo request)
 
 	if (held->definition->ordered_by != NULL)
 		put_int(request, "rule", held->definition->lane_rule);
+	if (held->upkeep_before != 0)
+		put_int(request, "before", held->upkeep_before);
 	put(request, "kept", "[");
 	dlist_foreach (iter, &held->loaded)
 		put_int(request, NULL, dlist_container(Delivery, subscription_node, iter.cur)->job.row);
 	appendStringInfoChar(request, ']');
 }
 
+/* Take the answer to a first page.  False if it has changed rows instead of listing them. */
+static bool
+begin_listing(Held *held, const HeldRows *found, StepClock *clock)
+{
+	if (found->count > 0 && found->rows[0].wait_us == HELD_LIST_AGAIN)
+	{
+		held->upkeep_before = found->rows[0].id;
+		discard_listing(held);
+		return false;
+	}
+	held->upkeep_before = 0;
+	held->list_at = TimestampTzPlusMilliseconds(clock->now, LIST_EVERY_MS);
+	held->listing++;
+	return true;
+}
+
+/* Is a listing under way, or due? */
+static bool
+must_list(const Held *held, StepClock *clock)
+{
+	return held->list_start != PG_INT64_MIN || step_reached(clock, held->list_at);
+}
+
 static void
 list_page(Held *held, StepClock *clock)
 {
+	bool is_first = held->list_start == PG_INT64_MIN;
+	TimestampTz began = GetCurrentTimestamp();
 	StringInfo request = begin_request(held);
 	HeldRows found;
 
 	put_int(request, "list", LIST_PAGE);
-	if (held->list_start != PG_INT64_MIN)
-		put_int(request, "start", held->list_start);
-	else
+	if (is_first)
 		put_upkeep(held, request);
-	if (!read_rows(held, request, &found, clock))
+	else
+		put_int(request, "start", held->list_start);
+	if (!read_rows(held, request, &found, clock) || (is_first && !begin_listing(held, &found, clock)))
 		return;
+
+	/* While keys run, they get at least half of the time. */
+	if (held->is_listed)
+		held->page_at = 2 * GetCurrentTimestamp() - began;
 
 	for (const HeldRow *state = found.rows; state < found.rows + found.count; state++)
 	{
@@ -855,7 +898,8 @@ write_stop(void *arg)
 {
 	const ConsumerSpec *definition = ((const Held *) arg)->definition;
 
-	stop_store_add(&definition->id, definition->generation, "{\"problem\": \"" STOP_PROBLEM "\"}");
+	stop_store_add(&definition->id, definition->generation,
+	               "{\"cause\": \"held_keys\", \"problem\": \"" STOP_PROBLEM "\"}");
 }
 
 HeldState
@@ -863,7 +907,7 @@ held_step(Held *held, StepClock *clock)
 {
 	if (held->definition->is_stream)
 		return HELD_READY;
-	if (step_reached(clock, held->list_at) && step_reached(clock, held->rest_until))
+	if (must_list(held, clock) && step_reached(clock, Max(held->page_at, held->rest_until)))
 		list_page(held, clock);
 	if (held->must_mark)
 		mark_deliveries(held, clock);
@@ -872,7 +916,9 @@ held_step(Held *held, StepClock *clock)
 
 	if (held->dead_letters >= MAX_DEAD_LETTERS && held->definition->stops)
 	{
-		if (step_reached(clock, held->rest_until) && transact(held, write_stop, held, "stopping a consumer", clock))
+		/* A listing may find that they have been retried or discarded. */
+		if (!must_list(held, clock) && step_reached(clock, held->rest_until) &&
+		    transact(held, write_stop, held, "stopping a consumer", clock))
 			return HELD_STOPPED;
 		return HELD_UNSURE;
 	}

@@ -23,8 +23,8 @@ extern Held *held_create(Backlog *backlog, const ConsumerSpec *definition, Pacin
 /* Frees the deliveries that have come from rows.  No process may have one. */
 extern void held_free(Held *held);
 
-/* The consumer's row has changed, and with it perhaps the held messages. */
-extern void held_doubt(Held *held);
+/* The consumer's row has changed, and with it perhaps the held messages, or their ConsumerSpec.lane_rule. */
+extern void held_doubt(Held *held, bool has_new_rule);
 
 /* A delivery from the broker has joined the backlog with this key. */
 extern void held_take_delivery(Held *held, Delivery *delivery, uint64 key);

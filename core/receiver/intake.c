@@ -213,7 +213,7 @@ intake_define(Intake *intake, const ConsumerSpec *definition, StepClock *clock)
 		if (intake->backlog != NULL)
 		{
 			backlog_renumber(intake->backlog);
-			held_doubt(intake->held);
+			held_doubt(intake->held, definition->lane_rule != intake->definition.lane_rule);
 		}
 	}
 	if (definition->shape != intake->definition.shape)

@@ -31,6 +31,8 @@ AS $$
         '_deploy_warning(text, text)',
         '_endpoint_refusal(text, acemq.message, bytea)',
         '_has_awaited_version(text, text)',
+        '_held_adopt(acemq.consumer)',
+        '_held_forget_stale_lanes(uuid, integer)',
         '_inherit(text, acemq.former_consumer, boolean)',
         '_json_applies_to(text)',
         '_json_assertion_test(jsonb, text, integer)',

@@ -1,7 +1,10 @@
 """How the messages of a held key get into the table and out of it: core/receiver/held.c and the SQL that it calls."""
 
+import concurrent.futures
 import contextlib
+import itertools
 import json
+import threading
 
 import psycopg2
 import pytest
@@ -266,6 +269,73 @@ def test_it_stops_when_dead_letters_hold_ten_thousand_keys(db):
     cure(db)
     await_rows(db, 0)
     assert [n for n in await_numbers(db, 5) if n in (2, 3)] == [2, 3]
+
+
+@pytest.mark.long_only
+def test_the_stop_names_the_calls_for_dead_letters_that_a_resume_leaves_alone(db):
+    start(db, [0])
+    send(db, "a")
+    await_rows(db, 1)
+    add_rows_like_the_first(db, 9999)
+    problem = await_consumer(db, state="stopped")["problem"]
+    assert "acemq.dead_letter_retry()" in problem and "acemq.dead_letter_discard()" in problem
+    send(db, "b", 1)
+    db.sql("SELECT count(acemq.dead_letter_discard(id)) FROM acemq.dead_letters")
+    call(db, "consumer_resume", "q")
+    await_end(db, [1])
+
+
+def test_calls_of_an_operator_do_not_stop_the_free_keys(db, by_size):
+    """The calls follow each other faster than the held keys can be listed."""
+    start(db, [0, 1], max_attempts=2, retry_delay="1 day")
+    send(db, "a")
+    await_rows(db, 1)
+    add_rows_like_the_first(db, by_size(gate=20_000, release=30_000, long=300_000))
+    send(db, "bbc", 1)
+    await_numbers(db, 1)
+    db.sql("DELETE FROM bad WHERE n = 1")
+    [(waiting,)] = db.sql("SELECT id FROM acemq.dead_letter WHERE message_id = 'm1'")
+    has_ended = threading.Event()
+
+    def discard_rows():
+        with contextlib.closing(db.connect(autocommit=True)) as session:
+            for row in itertools.count(100):
+                fetch(session, "SELECT acemq.dead_letter_discard(%s)", (row,))
+                if has_ended.wait(0.02):
+                    return
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        discards = pool.submit(discard_rows)
+        try:
+            eventually(lambda: not db.sql("SELECT FROM acemq.dead_letter WHERE id = 110"))
+            send(db, "adef", 4)
+            assert await_numbers(db, 4) == [3, 5, 6, 7]
+            call(db, "dead_letter_retry", waiting)
+            assert await_numbers(db, 6)[4:] == [1, 2]
+        finally:
+            has_ended.set()
+        discards.result()
+
+
+def test_rows_are_adopted_and_sorted_anew_in_pages(db, by_size):
+    """The receiver's process also sends, so none of its transactions may grow with the rows that wait."""
+    count = by_size(gate=1200, release=12_000, long=120_000)
+    start(db, range(3))
+    send(db, "abc" * (count // 3))
+    eventually(lambda: db.value("SELECT count(*) FROM acemq.dead_letter") == count)
+    call(db, "consumer_drop", "q")
+    db.sql("""CREATE TABLE changes (transaction xid8);
+              CREATE FUNCTION note_change() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+              AS 'BEGIN INSERT INTO public.changes VALUES (pg_current_xact_id()); RETURN NULL; END';
+              CREATE TRIGGER note_change AFTER UPDATE OF consumer_id, lane ON acemq.dead_letter
+              FOR EACH ROW EXECUTE FUNCTION note_change()""")
+    define(db, "renamed")
+    send(db, "ad", count)
+    assert await_numbers(db, 1) == [count + 1]
+    assert db.value("SELECT count(*) FROM changes GROUP BY transaction ORDER BY 1 DESC LIMIT 1") <= 500
+    cure(db, "renamed")
+    handled = await_numbers(db, count + 2)[1:]
+    assert sorted(handled, key=lambda n: n % 3) == sorted(range(count + 1), key=lambda n: n % 3)
 
 
 @pytest.mark.long_only

@@ -185,6 +185,9 @@ INSERT INTO acemq.dead_letter (id, attempts, consumer_id, consumer, run_as, queu
 VALUES (0, 0, gen_random_uuid(), 'dropped', 'postgres', 'holding', 'held', '{}', '\x0000', '1', 7);
 SELECT acemq.consumer_define('holding', 'holding', 'work', '{"ordered_by": "id"}');
 SELECT acemq._held_read(id, '{"list": 10, "rule": 1, "kept": [0]}', '') FROM acemq.consumer WHERE name = 'holding';
+SELECT acemq._held_read(id, '{"list": 10, "rule": 1, "kept": [0], "before": 100}', '')
+FROM acemq.consumer WHERE name = 'holding';
+SELECT acemq._held_read(id, '{"list": 10, "rule": 1, "kept": [0]}', '') FROM acemq.consumer WHERE name = 'holding';
 SELECT acemq._held_write(id, '{"sorted": [{"id": 0, "lane": 7}], "failed": [{"id": 0, "attempts": 1}], "trial": true,
                                "appended": [{"lane": 7, "key": "k", "properties": [0, 2], "body": [2, 1]}]}',
                          '\x000031', '')

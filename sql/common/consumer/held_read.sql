@@ -4,25 +4,34 @@
 -- follows an index, and sorting is turned off.
 
 -- The rows of a consumer that was dropped are the front of its queue, so the next consumer of that
--- queue gets them.
-CREATE OR REPLACE FUNCTION acemq._held_adopt(c acemq.consumer) RETURNS void LANGUAGE plpgsql AS $$
+-- queue gets them.  With `most`, it gets only some of them, and must ask again.
+CREATE OR REPLACE FUNCTION acemq._held_adopt(c acemq.consumer, most integer = NULL) RETURNS boolean
+    LANGUAGE plpgsql
+AS $$
 DECLARE
     owner uuid;
+    has_adopted boolean := false;
 BEGIN
     SELECT consumer_id INTO owner FROM acemq.dead_letter
     WHERE lane IS NOT NULL ORDER BY consumer_id, lane LIMIT 1;
     WHILE owner IS NOT NULL LOOP
         IF NOT EXISTS (SELECT FROM acemq.consumer WHERE id = owner) THEN
             UPDATE acemq.dead_letter SET consumer_id = c.id, consumer = c.name, run_as = c.run_as
-            WHERE consumer_id = owner AND lane IS NOT NULL
-              AND (queue = ANY (c.moving_from || c.queue)) IS TRUE;
+            WHERE id = ANY (ARRAY(SELECT id FROM acemq.dead_letter
+                                  WHERE consumer_id = owner AND lane IS NOT NULL
+                                    AND (queue = ANY (c.moving_from || c.queue)) IS TRUE
+                                  ORDER BY consumer_id, lane LIMIT most))
+              AND (consumer_id = owner) IS TRUE;
+            has_adopted := has_adopted OR FOUND;
+            EXIT WHEN has_adopted AND most IS NOT NULL;
         END IF;
         SELECT consumer_id INTO owner FROM acemq.dead_letter
         WHERE lane IS NOT NULL AND consumer_id > owner ORDER BY consumer_id, lane LIMIT 1;
     END LOOP;
+    RETURN has_adopted;
 END $$;
 COMMENT ON FUNCTION acemq._held_adopt IS
-    'internal: gives a consumer the rows that dropped consumers of its queue have left';
+    'internal: gives a consumer rows that dropped consumers of its queue have left; false if there are none';
 
 -- Logical replication copies the rows, but not the sequence, and a low id would reorder a key.
 CREATE OR REPLACE FUNCTION acemq._held_advance_sequence() RETURNS void LANGUAGE plpgsql AS $$
@@ -36,24 +45,41 @@ END $$;
 COMMENT ON FUNCTION acemq._held_advance_sequence IS
     'internal: makes sure that a new dead letter gets a higher id than all others';
 
--- One stale row may belong before the rows of any lane, so all have to be sorted again.
-CREATE OR REPLACE FUNCTION acemq._held_forget_stale_lanes(consumer uuid, rule integer) RETURNS void
+CREATE OR REPLACE FUNCTION acemq._held_has_stale_lanes(consumer uuid, rule integer) RETURNS boolean
     LANGUAGE plpgsql
 AS $$
 BEGIN
-    IF coalesce((SELECT lane_rule FROM acemq.dead_letter
-                 WHERE consumer_id = $1 AND lane IS NOT NULL AND lane_rule < rule
-                 ORDER BY lane_rule LIMIT 1),
-                (SELECT lane_rule FROM acemq.dead_letter
-                 WHERE consumer_id = $1 AND lane IS NOT NULL AND lane_rule > rule
-                 ORDER BY lane_rule LIMIT 1)) IS NOT NULL
-    THEN
-        UPDATE acemq.dead_letter SET lane = -1, lane_rule = rule
-        WHERE consumer_id = $1 AND lane IS NOT NULL;
-    END IF;
+    RETURN coalesce((SELECT lane_rule FROM acemq.dead_letter
+                     WHERE consumer_id = $1 AND lane IS NOT NULL AND lane_rule < rule
+                     ORDER BY lane_rule LIMIT 1),
+                    (SELECT lane_rule FROM acemq.dead_letter
+                     WHERE consumer_id = $1 AND lane IS NOT NULL AND lane_rule > rule
+                     ORDER BY lane_rule LIMIT 1)) IS NOT NULL;
 END $$;
-COMMENT ON FUNCTION acemq._held_forget_stale_lanes IS
-    'internal: has the lanes of a consumer computed anew, if one was computed by another rule';
+COMMENT ON FUNCTION acemq._held_has_stale_lanes IS
+    'internal: whether the lane of one of a consumer''s rows was computed by another rule';
+
+-- A stale row may belong before the later rows of any lane, so those have to be sorted again too.
+-- Each call takes the next `most` rows of the table, from the newest back.  So the rows of the lane
+-- -1 always come after all others, wherever the work is interrupted.
+--
+-- The result is the next `before`.  It is null at the end of the table, and null begins anew.
+CREATE OR REPLACE FUNCTION acemq._held_forget_lanes(
+    consumer uuid, rule integer, before bigint, most integer)
+    RETURNS bigint LANGUAGE plpgsql
+AS $$
+DECLARE
+    page constant bigint[] := ARRAY(SELECT id FROM acemq.dead_letter
+                                    WHERE id < coalesce(before, 9223372036854775807)
+                                    ORDER BY id DESC LIMIT most);
+BEGIN
+    UPDATE acemq.dead_letter SET lane = -1, lane_rule = rule
+    WHERE id = ANY (page)
+      AND (consumer_id = $1 AND num_nonnulls(lane) = 1 AND (lane, lane_rule) <> (-1, rule)) IS TRUE;
+    RETURN page[most];
+END $$;
+COMMENT ON FUNCTION acemq._held_forget_lanes IS
+    'internal: has the lanes of a page of rows computed anew, and returns where the next page begins';
 
 -- No lock lasts from a fetch to the end of a call, least of all at an endpoint.  So a fetched row
 -- has a `taken_until`, which keeps it from being corrected or discarded.  The receiver renews that
@@ -120,7 +146,12 @@ COMMENT ON FUNCTION acemq._held_lanes IS
 --   list       how many lanes are wanted, from the lane `start` on, or else from the beginning
 --   rule       with the first page of that, the lane_rule of an ordered consumer
 --   kept       also with that page, the ids of the rows that the receiver has taken
+--   before     also with that page, the id of the last answer if its wait_us was -3
 --   fetch      triples of a lane, how many of its messages are wanted, and the id after which they begin
+--
+-- The first page of a list also adopts rows, and gives up stale lanes.  The receiver's process has
+-- other work, such as sending, so one request changes only some rows.  If it has changed any, it lists
+-- nothing and answers with a wait_us of -3, and the receiver asks again.
 --
 -- `finished`, `returned` and `login` are as for _held_write().
 CREATE OR REPLACE FUNCTION acemq._held_read(consumer uuid, request jsonb, login name)
@@ -131,6 +162,8 @@ RETURNS TABLE (lane bigint, id bigint, wait_us bigint, retries bigint, received_
     SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
+    most_changed constant integer := 500;
+    rule constant integer := (request -> 'rule')::integer;
     room bigint := 4000000; -- in bytes
     wanted integer;
     after bigint;
@@ -140,10 +173,16 @@ BEGIN
     PERFORM acemq._held_finish(request, login);
     IF jsonb_exists(request, 'list') THEN
         IF NOT jsonb_exists(request, 'start') THEN
-            PERFORM acemq._held_adopt(c) FROM acemq.consumer c WHERE c.id = $1;
-            PERFORM acemq._held_advance_sequence();
-            PERFORM acemq._held_forget_stale_lanes($1, (request -> 'rule')::integer);
-            PERFORM acemq._held_keep_taken($1, request -> 'kept');
+            PERFORM acemq._held_advance_sequence(), acemq._held_keep_taken($1, request -> 'kept');
+            wait_us := -3;
+            IF (SELECT acemq._held_adopt(c, most_changed) FROM acemq.consumer c WHERE c.id = $1) THEN
+                RETURN NEXT;
+                RETURN;
+            ELSIF acemq._held_has_stale_lanes($1, rule) THEN
+                id := acemq._held_forget_lanes($1, rule, (request -> 'before')::bigint, most_changed);
+                RETURN NEXT;
+                RETURN;
+            END IF;
         END IF;
         FOR lane, wait_us IN
             SELECT * FROM acemq._held_lanes(
