@@ -46,7 +46,7 @@ def test_each_way_of_giving_up_is_one_row(db):
         ("dead_lettered", {"n": 2}, "the handler rejected ", None), ("parked", {"n": 3}, "the handler parked it", None),
         ("parked", None, "could not be decoded:", None)]
     await_consumer(db, dead_lettered=1, rejected=1, parked=2)
-    assert_clean(db)
+    assert_clean(db, rows=4)
 
 
 def test_an_expired_message_is_a_row_and_its_retry_does_not_expire(db):

@@ -48,7 +48,10 @@ def consume(db, code="", queue="q", returns="void", declare=True, **options):
     function = handler(db, code, f"handle_{queue}", returns)
     # A process that is older than the function would repeat a failed call, and calls() would vary.  This replaces it.
     db.sql("CREATE TYPE deploy AS ENUM (); DROP TYPE deploy")
-    call(db, "consumer_create", queue, queue, function, **options)
+    if "dead_letters" in options:  # consumer_create() has no such argument
+        call(db, "consumer_define", queue, queue, function, json.dumps(options))
+    else:
+        call(db, "consumer_create", queue, queue, function, **options)
     await_consumer(db, queue, state="consuming")
 
 
@@ -110,11 +113,13 @@ def await_lock_wait(db, backend_type="acemq handler"):
                 WAIT, "it waits for a lock")
 
 
-def assert_clean(db, queue="q"):
-    """Once nothing is in flight or in the outbox: the queue, its .dlq and its .parked are empty."""
+def assert_clean(db, queue="q", rows=0):
+    """Once nothing is in flight or in the outbox: the queue, its .dlq and its .parked are empty, and it has so many
+    rows in acemq.dead_letters."""
     await_consumer(db, queue, in_flight=0)
     await_empty_outbox(db)
     assert [db.vhost.count(queue + suffix) for suffix in ("", ".dlq", ".parked")] == [0, 0, 0]
+    assert db.value("SELECT count(*) FROM acemq.dead_letters WHERE queue = %s", (queue,)) == rows
 
 
 @contextlib.contextmanager
