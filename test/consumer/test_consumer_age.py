@@ -43,7 +43,7 @@ def test_an_external_relay_sends_the_due_time(db):
 @pytest.mark.parametrize("restart", ["replay('q.dlq')", "resend('q.dlq', 'm1')", "resend('q.dlq', 'm1', '2')"])
 @pytest.mark.extension_only("replay needs the extension")
 def test_a_replayed_message_keeps_its_retries(db, restart):
-    consume(db, FAILS_ONCE, **OPTIONS)
+    consume(db, FAILS_ONCE, dead_letters="queue", **OPTIONS)
     publish_old(db)
     await_until(lambda: db.vhost.count("q.dlq") == 1, WAIT)
     db.sql("SELECT acemq.replay('q.dlq', restart => false)")

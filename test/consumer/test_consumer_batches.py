@@ -123,7 +123,8 @@ def test_only_the_bad_messages_fail(db, failure, options, error):
     db.sql("CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (id int REFERENCES parent INITIALLY DEFERRED)")
     db.vhost.declare("out")
     consume_at_once(db, numbered(range(100)), f"""PERFORM acemq.outbox_add('', 'out', payload) FROM unnest(messages);
-                    IF {BAD.format(str(bad)[1:-1])} AND messages[1].id <> 'm-1' THEN {failure} END IF;""", **options)
+                    IF {BAD.format(str(bad)[1:-1])} AND messages[1].id <> 'm-1' THEN {failure} END IF;""",
+                    dead_letters="queue", **options)
     await_consumer(db, acked=101 - len(bad), dead_lettered=len(bad), retried=0, in_flight=0)
     assert handled(db) == [n for n in range(100) if n not in bad]
     assert {(e["attempt"], e["redelivered"]) for e in effects(db)} == {(1, False)}
@@ -172,7 +173,7 @@ def test_a_stream_stops_at_the_bad_message_and_goes_on_from_it(db):
 
 def test_only_the_message_that_ends_the_process_is_parked(db):
     consume_at_once(db, numbered(range(40)), f"IF {BAD.format(17)} THEN PERFORM pg_terminate_backend(pg_backend_pid());"
-                                             " PERFORM pg_sleep(60); END IF;")
+                                             " PERFORM pg_sleep(60); END IF;", dead_letters="queue")
     await_consumer(db, acked=40, parked=1)
     assert handled(db) == [n for n in range(40) if n != 17]
     assert set_aside(db, "q.parked", 1) == ([17], "could not be handled: it ended the handler process 5 times")
@@ -248,7 +249,7 @@ def test_a_batch_that_ends_the_server_comes_back_one_by_one(install, broker):
         consume_at_once(db, numbered(range(20)),
                         f"IF {BAD.format(7)} THEN PERFORM"
                         " set_config('application_name', 'x' || cardinality(messages), true), pg_sleep(99); END IF;",
-                        timeout="2 min")
+                        timeout="2 min", dead_letters="queue")
         pid, sizes = None, []
         for _ in range(6):
             pid, size = eventually(lambda: db.sql(

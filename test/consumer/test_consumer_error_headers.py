@@ -28,7 +28,7 @@ def test_the_context_has_functions_and_lines_but_no_values(db):
               END $$;
               CREATE FUNCTION wrap(value text) RETURNS void LANGUAGE sql
               AS 'SELECT 1; SELECT "Other"."Run it"(value)'""")
-    consume(db, "PERFORM public.wrap(m.payload #>> '{}');")
+    consume(db, "PERFORM public.wrap(m.payload #>> '{}');", dead_letters="queue")
     publish(db, 'secret\nPL/pgSQL function secret(text) line 4711 at RAISE\n'
                 'SQL function "secret" statement 1\nSQL function "')
     assert failure(db) == ("22012", '"Run it" line 3, wrap, handle_q line 4')
@@ -36,7 +36,7 @@ def test_the_context_has_functions_and_lines_but_no_values(db):
 
 @pytest.mark.extension_only("replay needs the extension")
 def test_the_headers_are_those_of_the_last_failure_until_a_replay_restarts(db):
-    consume(db, "RAISE SQLSTATE 'AQ100';", returns="acemq.ack")
+    consume(db, "RAISE SQLSTATE 'AQ100';", returns="acemq.ack", dead_letters="queue")
     publish(db, {}, message_id="m1")
     assert failure(db) == ("AQ100", "handle_q line 4")
 

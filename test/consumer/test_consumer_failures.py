@@ -38,7 +38,7 @@ def await_refused_copy(db):
 def test_the_last_failure_is_dead_lettered(db, attempts, error):
     mark = db.cluster.log_mark()
     consume(db, "PERFORM acemq.outbox_add('', 'q.parked', '{}'); RAISE 'boom' USING DETAIL = 'row data';",
-            max_attempts=attempts, retry_delay="300 ms", retry_backoff=1)
+            max_attempts=attempts, retry_delay="300 ms", retry_backoff=1, dead_letters="queue")
     attempts, began = attempts or 1, time.monotonic()
     publish(db, {}, message_id="m1", headers=ENVELOPE)
     dead = db.vhost.get("q.dlq", WAIT)
@@ -73,7 +73,7 @@ def test_a_refused_retry_waits_and_harms_no_other_message(db):
 
 def test_delays_grow_up_to_their_limit_and_old_messages_are_given_up(db):
     consume(db, "RAISE 'boom';", max_attempts=2**31 - 1, retry_delay="1000 s", retry_backoff=3,
-            retry_delay_max="20000 s", give_up_after="1 hour")
+            retry_delay_max="20000 s", give_up_after="1 hour", dead_letters="queue")
     publish_all(db, [({}, {"headers": {"x-acemq-attempt": n}}) for n in (1, 2, 3, 4, 100000)]
                 + [({}, {"timestamp": int(time.time()) - 3601}), ({}, {"headers": {"x-acemq-attempt": 2**40}})])
     assert [dead.headers["x-acemq-error"] for dead in db.vhost.drain("q.dlq", 2, WAIT)] == [
@@ -84,7 +84,8 @@ def test_delays_grow_up_to_their_limit_and_old_messages_are_given_up(db):
 
 
 def test_a_message_without_a_date_ages_from_its_first_attempt(db):
-    consume(db, "RAISE 'boom';", max_attempts=10000, retry_delay="50 ms", retry_backoff=1, give_up_after="0.3 s")
+    consume(db, "RAISE 'boom';", max_attempts=10000, retry_delay="50 ms", retry_backoff=1, give_up_after="0.3 s",
+            dead_letters="queue")
     publish(db, b"")
     assert "maximum message age" in db.vhost.get("q.dlq", WAIT).headers["x-acemq-error"]
 
@@ -92,7 +93,7 @@ def test_a_message_without_a_date_ages_from_its_first_attempt(db):
 @pytest.mark.both_installs
 def test_an_undecodable_body_is_parked(db):
     """PARK-001, while the parked queue refuses at first as in PARK-002."""
-    consume(db, max_attempts=3)
+    consume(db, max_attempts=3, dead_letters="queue")
     headers = {**ENVELOPE, "x-acemq-attempt": 2}
     with refusing(db, "q.parked"):
         publish(db, b"not json{", content_type="application/json", message_id="m1", headers=headers)
@@ -112,7 +113,7 @@ def test_only_an_accept_commits(db):
     consume(db, """IF m.id = 'm7' THEN RAISE SQLSTATE 'AQ100' USING MESSAGE = 'never'; END IF;
                    RETURN (ARRAY[acemq.accept(), NULL, acemq.retry('later'), acemq.reject(),
                                  acemq.park(repeat('é', 99999)), ('huh', '')::acemq.ack])[(m.payload -> 'n')::int];""",
-            returns="acemq.ack", max_attempts=2, retry_delay="0")
+            returns="acemq.ack", max_attempts=2, retry_delay="0", dead_letters="queue")
     publish_numbers(db, range(1, 8))
     assert {dead.properties.message_id: dead.headers["x-acemq-error"] for dead in db.vhost.drain("q.dlq", 4, WAIT)} == {
         "m3": "exhausted 2 attempts: later", "m4": "the handler rejected it: no reason given",
@@ -124,7 +125,7 @@ def test_only_an_accept_commits(db):
 
 def test_a_copy_has_nothing_that_the_broker_would_act_on_again(db):
     db.vhost.declare("cc")
-    consume(db, "RAISE 'boom';", max_attempts=2, retry_delay="0")
+    consume(db, "RAISE 'boom';", max_attempts=2, retry_delay="0", dead_letters="queue")
     kept = dict(content_type="text/plain", content_encoding="identity", priority=4, correlation_id="c", reply_to="r",
                 message_id="m", timestamp=1700000000, type="t", app_id="a")
     publish(db, b"x", user_id="acemq", expiration="60000", delivery_mode=1, **kept,
@@ -137,7 +138,7 @@ def test_a_copy_has_nothing_that_the_broker_would_act_on_again(db):
 
 @pytest.mark.both_installs
 def test_a_message_stays_queued_while_its_copy_cannot_be_written(db):
-    consume(db, "RAISE 'boom';")
+    consume(db, "RAISE 'boom';", dead_letters="queue")
     db.sql("ALTER TABLE acemq.outbox ADD CONSTRAINT refuse CHECK (false)")
     publish(db, {})
     assert "could not keep a copy" in await_consumer(db, state="stopped")["problem"]

@@ -37,7 +37,7 @@ def test_the_envelope_and_its_fallbacks(db):
 
 
 def test_a_publisher_that_sets_no_property(db):
-    consume(db, "IF m.body = 'bad' THEN RAISE 'no'; END IF;", max_attempts=2, retry_delay="0")
+    consume(db, "IF m.body = 'bad' THEN RAISE 'no'; END IF;", max_attempts=2, retry_delay="0", dead_letters="queue")
     publish_all(db, [(b'{"n": 1}', {})] * 3 + [(b"plain", {}), (b"", {})] + [(b"bad", {})] * 3)
     assert [dead.body for dead in db.vhost.drain("q.dlq", 3, WAIT)] == [b"bad"] * 3
     await_consumer(db, acked=5, unkeyed=5, retried=3, dead_lettered=3)
@@ -62,7 +62,7 @@ def test_a_sql_handler_of_jsonb_gets_json_only(db):
 @pytest.mark.both_installs
 def test_claim_checks_are_redeemed(db):
     """CLAIM-002, with the table as the store."""
-    consume(db, "IF m.payload = '3' THEN RAISE 'no'; END IF;")
+    consume(db, "IF m.payload = '3' THEN RAISE 'no'; END IF;", dead_letters="queue")
     checked, inline, failing = (bytes(call(db, "claim_check_encode", body, threshold))
                                 for body, threshold in [(b"1", 0), (b"2", 100), (b"3", 0)])
     publish_all(db, [(checked, {"message_id": "m"}), (inline, {}), (failing, {})])
@@ -128,7 +128,7 @@ def test_each_queue_of_a_fan_out_has_its_own_keys(db):
 def test_selectors(db):
     selectors = {"c": "correlation_id", "r": "routing_key", "h": "header:kéy", "p": "payload:a.0.b", "n": "none"}
     for queue, selector in selectors.items():
-        consume(db, queue=db.vhost.declare(queue, "events"), idempotency_key=selector)
+        consume(db, queue=db.vhost.declare(queue, "events"), idempotency_key=selector, dead_letters="queue")
     long = "x" * 300
     publish_all(db, [({"a": [{"b": key}]}, {"correlation_id": "co", "headers": {"kéy": key}})
                      for key in (7, "7", long, long, None)], "rk", "events")

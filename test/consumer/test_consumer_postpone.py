@@ -50,7 +50,8 @@ def test_it_waits_for_a_row_without_spending_its_only_attempt(db, kind, meanwhil
 @pytest.mark.parametrize("kind", ["unordered", "ordered"])
 def test_the_delay_is_kept_and_failures_count_as_before(db, kind):
     start(db, kind, """IF currval('calls') IN (1, 3) THEN RETURN acemq.postpone('0.5 s'); END IF;
-                       RETURN acemq.retry('attempt ' || m.attempt);""", max_attempts=2, retry_delay="0")
+                       RETURN acemq.retry('attempt ' || m.attempt);""", max_attempts=2, retry_delay="0",
+          dead_letters="queue")
     began = time.monotonic()
     publish(db, {}, headers={"key": "a"})
     dead = db.vhost.get("q.dlq", WAIT)
@@ -74,7 +75,7 @@ def test_a_long_delay_waits_in_the_outbox_and_survives_a_crash(db):
 @pytest.mark.parametrize("kind", KINDS)
 def test_give_up_after_ends_it(db, kind):
     """The message does not say how old it is, so its age counts from its arrival."""
-    start(db, kind, UNTIL_READY, give_up_after="1 s")
+    start(db, kind, UNTIL_READY, give_up_after="1 s", dead_letters="queue")
     publish(db, {}, message_id="m0")
     assert db.vhost.get("q.dlq", WAIT).headers["x-acemq-error"] == (
         "exceeded the maximum message age of 1 s: the handler postponed it")
@@ -82,7 +83,7 @@ def test_give_up_after_ends_it(db, kind):
 
 
 def test_its_expiration_ends_it(db):
-    start(db, "unordered", "RETURN acemq.postpone('1 h');")
+    start(db, "unordered", "RETURN acemq.postpone('1 h');", dead_letters="queue")
     publish(db, {}, expiration="600000")
     assert db.vhost.get("q.dlq", WAIT).headers["x-acemq-error"] == (
         "it would expire before its next attempt: the handler postponed it")
@@ -139,7 +140,7 @@ def test_the_argument_is_checked_at_the_call(db):
 
 
 def test_an_ack_with_a_bad_delay_is_a_failure_of_the_handler(db):
-    start(db, "unordered", "RETURN ROW('postpone', m.payload ->> 'delay')::acemq.ack;")
+    start(db, "unordered", "RETURN ROW('postpone', m.payload ->> 'delay')::acemq.ack;", dead_letters="queue")
     publish_all(db, [({"delay": delay}, {}) for delay in (None, "soon", "-1 s", "1e300 s", "NaN s")])
     dead = db.vhost.drain("q.dlq", 5, WAIT)
     assert all("invalid delay" in message.headers["x-acemq-error"] for message in dead)

@@ -37,7 +37,7 @@ def test_a_handler_has_its_roles_rights_and_settings(db):
     at_commit(db, record)
     with role(db) as name:
         db.sql(f"ALTER ROLE {name} SET work_mem = '7MB'")
-        consume(db, RUN_PAYLOAD, run_as=name)
+        consume(db, RUN_PAYLOAD, run_as=name, dead_letters="queue")
         run(db, record, "RESET ROLE; RESET SESSION AUTHORIZATION;" + record, "INSERT INTO deferred DEFAULT VALUES",
             "SET ROLE postgres", "SET SESSION AUTHORIZATION postgres", "TABLE acemq.outbox",
             "SHOW data_directory" if db.is_plain else "SHOW acemq.url")
@@ -71,7 +71,7 @@ def test_nothing_is_left_behind_for_the_next_message(db):
 @pytest.mark.extension_only("it tests the worker's own process or settings")
 def test_sequence_values_are_forgotten_and_listen_is_refused(db):
     db.sql("CREATE SEQUENCE s")
-    consume(db, RUN_PAYLOAD)
+    consume(db, RUN_PAYLOAD, dead_letters="queue")
     run(db, "SELECT nextval('s')", "SELECT currval('s')", "LISTEN news")
     await_consumer(db, acked=1, dead_lettered=2)
     sequence, listen = errors(db, 2)
@@ -82,7 +82,7 @@ def test_ordinary_sql_works_and_an_error_at_commit_fails_one_message(db):
     db.sql("CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (id int REFERENCES parent INITIALLY DEFERRED)")
     listener = db.connect(autocommit=True)
     listener.cursor().execute("LISTEN news")
-    consume(db, RUN_PAYLOAD)
+    consume(db, RUN_PAYLOAD, dead_letters="queue")
     run(db, "INSERT INTO child VALUES (1); INSERT INTO parent VALUES (1)", "INSERT INTO child VALUES (2)",
         "CREATE TEMP TABLE t ON COMMIT DROP AS TABLE child", "NOTIFY news",
         "SET LOCAL synchronous_commit = on; DO $$ BEGIN ASSERT current_setting('synchronous_commit') = 'on'; END $$",
@@ -97,7 +97,7 @@ def test_ordinary_sql_works_and_an_error_at_commit_fails_one_message(db):
 def test_a_timeout_is_a_failed_attempt_and_the_process_lives_on(db):
     at_commit(db, "PERFORM pg_sleep(600);")
     db.sql("CREATE TABLE pids (pid int DEFAULT pg_backend_pid()); SELECT pg_advisory_lock(1)")
-    consume(db, RUN_PAYLOAD, timeout="1 s")
+    consume(db, RUN_PAYLOAD, timeout="1 s", dead_letters="queue")
     record = "INSERT INTO pids DEFAULT VALUES"
     run(db, record, "SELECT pg_sleep(600)", "SELECT pg_advisory_lock(1)", "INSERT INTO deferred DEFAULT VALUES",
         "SELECT pg_cancel_backend(pg_backend_pid()), pg_sleep(600)", record)
@@ -129,7 +129,7 @@ def test_serializable_handlers_on_one_row_all_succeed(db):
 
 
 def test_repeats_are_bounded(db):
-    consume(db, "RAISE serialization_failure;", timeout="1 s")
+    consume(db, "RAISE serialization_failure;", timeout="1 s", dead_letters="queue")
     publish(db, {})
     assert errors(db, 1) == ["serialization_failure"] and calls(db) > 1
 
@@ -172,7 +172,7 @@ def test_a_read_only_database_stops_the_consumer_until_it_is_writable(db):
 @pytest.mark.long_only
 def test_the_handler_is_replaced_under_load(db):
     """A call that overlaps a replacement is repeated in a new process, which needs some time before the next one."""
-    consume(db, "PERFORM pg_sleep(0.001);", concurrency=2)
+    consume(db, "PERFORM pg_sleep(0.001);", concurrency=2, dead_letters="queue")
     source = db.value("SELECT pg_get_functiondef('handle_q'::regproc)")
     publish_numbers(db, range(1000))
     while (handled := db.value(f"DROP FUNCTION handle_q; {source}; SELECT count(*) FROM effects")) < 1000:

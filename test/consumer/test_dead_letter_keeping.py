@@ -59,7 +59,7 @@ def test_a_retry_sends_what_a_replay_sends(encoded_db, undecoded):  # noqa: F811
     db, rng = encoded_db, random.Random(49)
     for queue in ("queued", "stored"):
         db.vhost.declare(queue, "all", kind="fanout")
-    consume(db, "RAISE 'é';", "queued", idempotency_key="none")
+    consume(db, "RAISE 'é';", "queued", idempotency_key="none", dead_letters="queue")
     consume_to_table(db, "RAISE 'é';", "stored", idempotency_key="none")
     messages = random_messages(rng)
     send(db, messages, rng)

@@ -101,7 +101,9 @@ def test_only_consumer_define_changes_the_option(db):
     call(db, "consumer_alter", "q", max_attempts=3)
     assert consumer(db)["dead_letters"] == "table"
     assert '"dead_letters": "table"' in str(db.sql("SELECT * FROM acemq.definitions()"))
-    call(db, "consumer_define", "q", "q", "handle_q")
+    define(db, dead_letters="queue")
+    call(db, "consumer_create", "q", "q", "handle_q")
+    call(db, "consumer_alter", "q", max_attempts=3, retry_delay="0")
     publish_numbers(db, [1])
     assert db.vhost.get("q.dlq", WAIT).properties.message_id == "m1" and rows(db) == []
 

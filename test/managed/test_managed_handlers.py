@@ -40,6 +40,7 @@ def relay(db, command="run", **environment):
 def await_all_acknowledged(db):
     await_consumer(db, in_flight=0)
     assert [db.vhost.count("q" + suffix) for suffix in ("", ".dlq", ".parked")] == [0, 0, 0]
+    assert db.sql("SELECT error FROM acemq.dead_letters") == []
 
 
 @pytest.fixture
@@ -187,7 +188,7 @@ def test_a_call_that_fails_on_a_migration_keeps_its_last_attempt(plain, vhost):
 def test_a_dead_letter_is_never_retired_and_frees_its_lane(plain, vhost):
     plain.sql("UPDATE acemq.settings SET max_attempts = 2, retry_delay = '10 ms', retry_delay_max = '100 ms'")
     vhost.declare("q.dlq", x_max_length=1, x_overflow="reject-publish")
-    define(plain, vhost, "RAISE 'no';")
+    define(plain, vhost, "RAISE 'no';", dead_letters="queue")
     publish(plain, b"fills the queue", "q.dlq")
     with relay(plain):
         publish_numbers(plain, range(2))

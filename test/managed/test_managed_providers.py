@@ -169,7 +169,8 @@ def test_quorum_as_the_default_type_of_queue(bare_cluster, broker):
         with served_database(bare_cluster, "quorums", vhost) as db:
             db.sql("SELECT acemq.declare_queue('q'), acemq.declare_queue('c', 'classic')")
             call(db, "topology_wait", "1 min")
-            consume(db, "IF m.payload = '0' THEN RAISE 'no'; END IF;", declare=False, max_attempts=2)
+            consume(db, "IF m.payload = '0' THEN RAISE 'no'; END IF;", declare=False, max_attempts=2,
+                    dead_letters="queue")
             publish(db, 0, message_id="bad")
             call(db, "schedule_in", "1 s", "", "q", "1", via="ladder")
             assert vhost.get("q.dlq", WAIT).properties.message_id == "bad"

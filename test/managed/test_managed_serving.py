@@ -34,7 +34,8 @@ def test_the_set_consumer_is_enough_behind_a_pooler(db):
     with role(db, "consumer") as name, contextlib.closing(PgBouncer(db.cluster, db.cluster.sockets, name)) as pool:
         pool.restart()
         fetch(db.connect(True, user=name), """
-            SELECT acemq.consumer_create('q', 'q', 'handle', max_attempts => 2, retry_delay => '0'),
+            SELECT acemq.consumer_define('q', 'q', 'handle',
+                                         '{"dead_letters": "queue", "max_attempts": 2, "retry_delay": "0"}'),
                    acemq.consumer_define('many', 'many', 'many',
                                          '{"dead_letters": "table", "ordered_by": "id", "on_error": "dead_letter"}'),
                    acemq.consumer_create('ask', 'ask', 'echo', mode => 'serve')""")
@@ -54,7 +55,7 @@ def test_the_set_consumer_is_enough_behind_a_pooler(db):
 
 def test_two_processes_share_a_consumer_and_sigterm_lets_a_call_finish(db):
     with role(db, "consumer") as name, consuming(db, name) as first, consuming(db, name):
-        db.sql("SELECT acemq.consumer_create('q', %s, %s, run_as => %s, prefetch => 1)",
+        db.sql("SELECT acemq.consumer_create('q', %s, %s, run_as => %s, prefetch => 1, ordered_by => 'none')",
                (db.vhost.declare("q"), handler(db, AT_GATE), name))
         eventually(lambda: db.value("SELECT count(*) FROM acemq.consumer_reports"
                                     " WHERE report ->> 'state' = 'consuming'") == 2)

@@ -112,9 +112,9 @@ def test_a_column_that_a_responder_does_not_fill_is_no_refusal(db):
 
 @pytest.mark.long_only
 def test_another_client_on_the_queue_is_reported(db):
-    consume(db, concurrency=2)
+    consume(db, concurrency=2, ordered_by="none")
     consume(db, queue="with_library", idempotency_scope="")
-    consume(db, queue="resized", concurrency=3)
+    consume(db, queue="resized", concurrency=3, ordered_by="none")
     with db.vhost.channel() as channel:
         for queue in ("q", "with_library"):
             channel.basic_consume(queue, lambda *_: None)

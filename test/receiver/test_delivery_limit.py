@@ -56,7 +56,8 @@ def test_headers_that_exceed_a_frame(db, broker, monkeypatch, frame_max, size):
     with broker_setting(broker, "frame_max", frame_max):
         db.restart_worker(WAIT)
         with bystander(db):
-            consume(db, "IF m.id = 'm1' THEN RAISE 'no'; END IF;", declare=False, max_attempts=2, retry_delay="0")
+            consume(db, "IF m.id = 'm1' THEN RAISE 'no'; END IF;", declare=False, max_attempts=2, retry_delay="0",
+                    dead_letters="queue")
             dead = db.vhost.get("q.dlq", WAIT).headers
             assert db.sql("SELECT length(headers ->> 'huge') FROM effects") == [(size,)]
     assert (dead["a"], dead["z"], dead["acemq-omitted-headers"]) == (1, 2, "huge") and "huge" not in dead
@@ -66,7 +67,7 @@ def test_headers_that_exceed_a_frame(db, broker, monkeypatch, frame_max, size):
 def test_more_subscriptions_than_channels(db, broker):
     limited_queue(db, 20)
     with broker_setting(broker, "channel_max", 16):
-        consume(db, declare=False, concurrency=16)
+        consume(db, declare=False, concurrency=16, ordered_by="none")
     assert sorted(await_numbers(db, 20)) == list(range(20))
     assert "only 7 of 16 subscriptions" in consumer(db)["last_error"]
     consume(db, queue="late")
@@ -78,7 +79,7 @@ def test_a_channel_limit_of_the_broker_user(db, broker):
     limited_queue(db, 20)
     broker.ctl("set_user_limits", "acemq", '{"max-channels": 24}')
     try:
-        consume(db, declare=False, concurrency=40)
+        consume(db, declare=False, concurrency=40, ordered_by="none")
         assert sorted(await_numbers(db, 20)) == list(range(20))
     finally:
         broker.ctl("clear_user_limits", "acemq", "all")
@@ -204,7 +205,7 @@ def test_a_copy_replaces_a_message_whose_handler_is_busy(db):
 def test_an_ordered_consumer_parks_what_the_queue_would_drop_next_if_it_has_no_key(db):
     limited_queue(db, 3)
     lose_connections(db, 3, 19)
-    consume(db, declare=False, on_error="dead_letter", ordered_by="header:key")
+    consume(db, declare=False, on_error="dead_letter", ordered_by="header:key", dead_letters="queue")
     parked = db.vhost.drain("q.parked", 3, WAIT)
     assert sorted(message.properties.message_id for message in parked) == ["m0", "m1", "m2"]
     assert "interrupted so often" in parked[0].headers["x-acemq-error"]

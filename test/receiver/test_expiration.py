@@ -22,7 +22,7 @@ def outlast(seconds, since):
 def test_it_expires_behind_a_slow_handler(db, ordered_by):
     with closed_gate(db):
         consume(db, AT_GATE, ordered_by=ordered_by, on_error="stop" if ordered_by != "none" else None,
-                timeout="10 min")
+                timeout="10 min", dead_letters="queue")
         publish_numbers(db, [0])
         for name, expiration in [("late", "1000"), ("m0", "1000"), ("at once", "0"), ("in time", "600000")]:
             publish(db, {}, message_id=name, expiration=expiration)
@@ -66,7 +66,7 @@ def test_an_expired_request_gets_no_answer(db):
 @pytest.mark.parametrize("ordered_by", ["none", "routing_key"])
 def test_no_retry_is_planned_beyond_the_expiration(db, ordered_by):
     consume(db, "RAISE 'boom';", on_error="dead_letter",
-            ordered_by=ordered_by, max_attempts=3, retry_delay="100 ms", retry_backoff=1000)
+            ordered_by=ordered_by, max_attempts=3, retry_delay="100 ms", retry_backoff=1000, dead_letters="queue")
     publish(db, {}, expiration="60000")
     dead = db.vhost.get("q.dlq", WAIT)
     assert dead.headers["x-acemq-error"] == "it would expire before its next attempt: boom" and calls(db) == 2
@@ -77,7 +77,7 @@ def test_no_retry_is_planned_beyond_the_expiration(db, ordered_by):
 @pytest.mark.long_only
 def test_a_retry_expires_in_the_queue_and_a_replay_revives_it(db):
     consume(db, "IF m.attempt = 1 AND m.headers -> 'acemq-replay-count' IS NULL THEN RAISE 'once'; END IF;",
-            max_attempts=2, retry_delay="1 s")
+            max_attempts=2, retry_delay="1 s", dead_letters="queue")
     db.sql("""CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
               AS $$ BEGIN PERFORM acemq.consumer_pause('q'); RETURN NULL; END $$;
               CREATE TRIGGER pause AFTER INSERT ON acemq.outbox

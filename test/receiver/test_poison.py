@@ -15,7 +15,7 @@ from receiving import await_numbers, eventually, own_server
 def test_a_message_that_ends_its_process(db):
     """acemq-relay repeats the calls that were sent together with it, and relies on their keys."""
     consume(db, "IF m.id = 'm50' THEN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9); END IF;",
-            idempotency_key="id" if db.is_plain else "none")
+            idempotency_key="id" if db.is_plain else "none", dead_letters="queue")
     worker = db.status()["worker_pid"]
     publish_numbers(db, range(100))
     parked = db.vhost.get("q.parked", 60)
@@ -39,7 +39,8 @@ def test_a_message_that_ends_the_server(install, broker):
         return dict(db.sql("SELECT application_name, pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'"))
 
     with own_server(broker, fsync="off") as db:
-        consume(db, "PERFORM set_config('application_name', m.id, true), pg_sleep(99);", concurrency=2, timeout="2 min")
+        consume(db, "PERFORM set_config('application_name', m.id, true), pg_sleep(99);", concurrency=2, timeout="2 min",
+                dead_letters="queue")
         publish_numbers(db, [1, 2])
         killed = None
         for _ in range(5):

@@ -133,7 +133,7 @@ def test_retries_in_place_end_although_the_broker_takes_the_message_back(db, bro
     with consumer_timeout(broker, 1500):
         consume(db, "PERFORM pg_sleep(0.3); RAISE 'always';", on_error="dead_letter",
                 ordered_by="routing_key", max_attempts=10,
-                retry_delay="0")
+                retry_delay="0", dead_letters="queue")
         publish_numbers(db, [1])
         assert db.vhost.get("q.dlq", WAIT).headers["x-acemq-error"] == "exhausted 10 attempts: always"
 

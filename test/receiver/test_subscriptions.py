@@ -16,7 +16,7 @@ from receiving import (AT_GATE, await_at_gate, await_numbers, closed_gate, event
 
 def test_a_group_is_that_many_subscriptions(db):
     """CONSUME-001"""
-    consume(db, AT_GATE, concurrency=3, prefetch=1)
+    consume(db, AT_GATE, concurrency=3, prefetch=1, ordered_by="none")
     assert prefetches(db) == [1, 1, 1]
     with closed_gate(db):
         publish_all(db, [({"n": n}, {}) for n in range(6)])
@@ -69,7 +69,7 @@ def test_a_missing_queue_stops_only_its_consumer(db):
 
 def test_a_dead_letter_queue_of_another_type_is_used(db):
     db.vhost.declare("q.dlq", x_queue_type="quorum")
-    consume(db, "RAISE 'no';")
+    consume(db, "RAISE 'no';", dead_letters="queue")
     publish_numbers(db, [1])
     assert db.vhost.get("q.dlq", 60).properties.message_id == "m1"
     publish(db, b"bound", "q.parked", "acemq.dlx")
@@ -275,7 +275,7 @@ def test_doctor_reports_a_consumer_whose_messages_all_fail(db):
                                                           "ordered_by": "payload:key"}, "key that ordered_by names")])
 def test_a_resume_clears_a_problem_that_past_messages_have_left(db, code, options, problem):
     """On a quiet queue no good message comes to clear it.  More bad ones bring it back."""
-    consume(db, code, **options)
+    consume(db, code, dead_letters="queue", **options)
     for first, restart in [(0, False), (10, not db.is_plain)]:
         publish_numbers(db, range(first, first + 10))
         await_finding(db, "consumers", problem)
