@@ -74,6 +74,9 @@ DECLARE
     selector constant text := format('^%1$s(, *%1$s)*$', part);
     selectors constant text := 'Use id, correlation_id, routing_key, header:NAME, payload:a.b, property:NAME (as in '
         'acemq.message.properties), several of them separated by commas, or none.';
+    -- So would a path in the syntax of JavaScript, of a JSON Pointer or of PostgreSQL's operators.
+    foreign_path constant text := '(^|, *)payload:(#{0,1}/|[{]|[^,]*([][]|->|[.][*]([.,]|$)))';
+    paths constant text := 'Join the names and indexes of a path by dots, as in payload:items.0.id.';
     -- A stored selector may have a comma inside a name.
     stored constant acemq.consumer := (SELECT t FROM acemq.consumer t WHERE t.name = c.name);
     is_stream constant boolean := c.stream_offset IS NOT NULL;
@@ -100,9 +103,13 @@ BEGIN
         ('give_up_after', c.give_up_after::text, coalesce(c.give_up_after, '0') BETWEEN '0' AND '100 years',
          'Use up to 100 years, or 0 for no limit.'),
         ('timeout', c.timeout::text, c.timeout BETWEEN '1 ms' AND '1 day', 'Use 1 ms to 1 day.'),
+        ('idempotency_key', c.idempotency_key, c.idempotency_key IS NULL
+             OR c.idempotency_key = stored.idempotency_key OR c.idempotency_key !~ foreign_path, paths),
         ('idempotency_key', c.idempotency_key, c.idempotency_key IN ('none', stored.idempotency_key)
              OR c.idempotency_key ~ selector AND octet_length(convert_to(c.idempotency_key, 'UTF8')) <= 255, selectors),
         ('idempotency_scope', c.idempotency_scope, octet_length(c.idempotency_scope) <= 127, 'Use at most 127 bytes.'),
+        ('ordered_by', c.ordered_by,
+         c.ordered_by IS NULL OR c.ordered_by = stored.ordered_by OR c.ordered_by !~ foreign_path, paths),
         ('ordered_by', c.ordered_by, c.ordered_by IS NULL OR c.ordered_by = stored.ordered_by
              OR c.ordered_by ~ selector AND octet_length(convert_to(c.ordered_by, 'UTF8')) <= 255, selectors),
         ('mode', c.mode, c.mode IN ('handle', 'serve', 'step') OR c.mode = 'saga' AND c.handler = 'acemq._saga_handle',

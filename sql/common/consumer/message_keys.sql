@@ -171,24 +171,34 @@ CREATE OR REPLACE FUNCTION acemq._field_key(field jsonb) RETURNS text LANGUAGE s
                 ELSE nullif(field #>> '{}', '') END;
 COMMENT ON FUNCTION acemq._field_key IS 'internal: a field of a payload as a key, without the scope';
 
+-- A stored selector may be a single name with a comma in it.
+CREATE OR REPLACE FUNCTION acemq._selector_parts(selector text) RETURNS text[]
+    LANGUAGE plpgsql IMMUTABLE STRICT
+AS $$
+DECLARE
+    parts constant text[] := regexp_split_to_array(selector, ', *');
+BEGIN
+    IF EXISTS (SELECT FROM unnest(parts) p
+               WHERE p !~ '^(id|correlation_id|routing_key|(header|property|payload):.*)$') THEN
+        RETURN ARRAY[selector];
+    END IF;
+    RETURN parts;
+END $$;
+COMMENT ON FUNCTION acemq._selector_parts IS 'internal: the parts of a compound selector';
+
 -- As core/message/selector.c.  Null if a part is missing; a header counts only if it is a string or a
--- whole number.  A stored selector may be a single name with a comma in it.
+-- whole number.
 CREATE OR REPLACE FUNCTION acemq._selected_key(selector text, m acemq.message) RETURNS text
     LANGUAGE plpgsql STABLE STRICT
 AS $$
 DECLARE
-    parts text[] := regexp_split_to_array(selector, ', *');
     part text;
     name text;
     header jsonb;
     key text;
     keys text[];
 BEGIN
-    IF EXISTS (SELECT FROM unnest(parts) p
-               WHERE p !~ '^(id|correlation_id|routing_key|(header|property|payload):.*)$') THEN
-        parts := ARRAY[selector];
-    END IF;
-    FOREACH part IN ARRAY parts LOOP
+    FOREACH part IN ARRAY acemq._selector_parts(selector) LOOP
         name := substr(part, strpos(part, ':') + 1);
         header := CASE WHEN part LIKE 'header:%' THEN m.headers -> name END;
         key := CASE
@@ -214,4 +224,4 @@ BEGIN
     RETURN CASE cardinality(keys) WHEN 1 THEN key ELSE array_to_string(keys, ',') END;
 END $$;
 COMMENT ON FUNCTION acemq._selected_key IS
-    'internal: the value that idempotency_key or ordered_by selects from a message';
+    'internal: the value that a selector such as idempotency_key takes from a message';
