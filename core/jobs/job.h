@@ -47,6 +47,7 @@ typedef struct JobHeader
 	int32 batch_limit; /* the most jobs in a batch with this one; at least 1 */
 	int32 lane_rule;   /* see ConsumerSpec */
 	bool redelivered;
+	bool asks_no_order;  /* its ordering key is null, or it lacks the header of the default order */
 	int64 stream_offset; /* -1 unless the consumer reads a stream */
 	int64 stream_epoch;  /* see stream_position.h */
 	uint64 fingerprint;  /* recognizes the message when it is delivered again; never 0 */
