@@ -113,7 +113,10 @@ typedef struct JobResult
 	bool nears_stop;       /* with JOB_DONE: it counts toward stop_after, so the jobs behind it need a new `failures` */
 	bool used_skip;        /* with JOB_DONE: it has changed the consumer's row, so they need a new `generation` */
 	bool overtaken;        /* with `repeated`: the call had succeeded */
-	bool slows;            /* the endpoint wants fewer requests: see pacing.c */
+	bool slows;            /* the endpoint wants fewer requests: see throttle.c */
+	bool is_unavailable;   /* its route has answered 503 with Retry-After: see outage.c */
+	uint64 key_hash;       /* of an endpoint's message; the same in each of its attempts */
+	int64 limit_us;        /* with `slows`: the Retry-After of a 429, or else 0 */
 
 	/* A result with `absorbed` answers no job.  It reports errors that have cost no message an attempt. */
 	int32 absorbed; /* how many; `error` is the latest */

@@ -126,7 +126,8 @@ try_to_assign(Backlog *backlog, Delivery *delivery, Borrower *borrower, JobStamp
 	bool follows = delivery->key != NULL && delivery->key->pass == backlog->pass;
 	HandlerProcess *process;
 
-	if (borrower->pause_us > 0 && !step_reached(clock, backlog->assigned_at + borrower->pause_us))
+	if (borrower->pause_us > 0 &&
+	    !step_reached(clock, Max(backlog->assigned_at + borrower->pause_us, borrower->rest_until)))
 		return false;
 	process = follows ? delivery->key->process : pool_choose(borrower, clock);
 	if (process == NULL || !process_has_room(process, borrower->max_load, borrower->max_bytes))

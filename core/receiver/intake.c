@@ -951,6 +951,8 @@ intake_advance(Intake *intake, const Conditions *conditions, StepClock *clock)
 	}
 	if (intake->renewing_since == 0 || step_elapsed(clock, intake->renewing_since, RENEWAL_MS))
 		show_state(intake, conditions, clock);
+	if (intake->dropped && intake_is_idle(intake))
+		status_release(&intake->status);
 
 	if (intake->definition.moving && conditions->may_run && conditions->conn != NULL && is_enabled(intake))
 		move_advance(&intake->move, &intake->definition, conditions->conn, intake, intake->phase == PHASE_CONSUMING,

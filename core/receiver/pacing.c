@@ -15,9 +15,7 @@
  * When a batch crashes the server, only the consumer is known afterwards.  The
  * messages that come back are then handled one by one, which finds the culprit.
  *
- * Each result that `slows` an endpoint doubles a pause between its jobs, and each
- * other outcome halves it.  So the pause settles where about half of the requests
- * pass, and a few messages that are always refused do not slow the others down.
+ * The pauses are those of an endpoint, and throttle.c chooses them.
  */
 #include "pacing.h"
 
@@ -44,10 +42,6 @@
 #define HOLD_FACTOR 10
 #define MAX_HOLD_US (5 * USECS_PER_MINUTE)
 #define DOUBLING_US 250000
-
-/* With a longer pause, a prefetch of some hundred messages would outlast the broker's consumer_timeout. */
-#define FIRST_PAUSE_US 1000
-#define MAX_PAUSE_US   USECS_PER_SEC
 
 void
 pacing_begin(Pacing *pacing)
@@ -116,12 +110,12 @@ pacing_take_result(Pacing *pacing, JobHeader *job, const JobResult *result)
 	else if (result->status != JOB_NOT_RUN && result->status != JOB_DONE)
 		job->batch_limit = 1;
 	if (result->slows)
-		pacing->pause_us = Min(Max(2 * pacing->pause_us, FIRST_PAUSE_US), MAX_PAUSE_US);
+		throttle_slow_down(&pacing->throttle, result->limit_us, GetCurrentTimestamp());
 	if (job->kind == JOB_CHECK || (!job_is_finished(result) && result->status != JOB_RETRY))
 		return;
 
-	if (!result->slows)
-		pacing->pause_us = pacing->pause_us > FIRST_PAUSE_US ? pacing->pause_us / 2 : 0;
+	if (!result->slows && pacing->throttle.pause_us > 0)
+		throttle_speed_up(&pacing->throttle);
 	pacing->typical_us += (result->duration_us - pacing->typical_us) / 8;
 	if (result->outcome == CONSUME_ACKED || result->outcome == CONSUME_DUPLICATE)
 	{
@@ -157,13 +151,15 @@ allowed_size(Pacing *pacing, int batch_size)
 void
 pacing_apply(Pacing *pacing, const ConsumerSpec *definition, int prefetch, Borrower *borrower)
 {
+	const Throttle *throttle = &pacing->throttle;
 	int batch_size = allowed_size(pacing, definition->batch_size);
 	int64 load = definition->long_rounds ? JOBS_AHEAD_IN_LONG_ROUNDS : JOBS_AHEAD;
 
 	/* The jobs that were sent ahead would still form large batches, or run with too short a pause. */
-	if (batch_size < borrower->batch_size || pacing->pause_us > borrower->pause_us)
+	if (batch_size < borrower->batch_size || throttle->pause_us > borrower->pause_us)
 		pool_withdraw(borrower);
-	borrower->pause_us = pacing->pause_us;
+	borrower->pause_us = throttle->pause_us;
+	borrower->rest_until = throttle->rest_until;
 	if (borrower->max_processes > 1)
 		load = Min(Max(WORK_AHEAD_US / Max(pacing->typical_us, 1), 1), load);
 	borrower->batch_size = batch_size;

@@ -7,6 +7,7 @@
 
 #include "host/definitions.h"
 #include "pool.h"
+#include "throttle.h"
 
 typedef struct Pacing
 {
@@ -21,7 +22,7 @@ typedef struct Pacing
 	TimestampTz grow_from; /* when the ceiling begins to rise */
 	bool deadlocked;       /* a deadlock has set it */
 
-	int64 pause_us; /* between two jobs of an endpoint; 0: none */
+	Throttle throttle; /* of an endpoint */
 } Pacing;
 
 /* When the consumer starts. */

@@ -19,12 +19,13 @@ typedef struct Borrower
 	ProcessKind kind;
 	Oid role;
 	int max_processes;
-	int batch_size;  /* the most messages in one transaction */
-	int max_load;    /* jobs per process */
-	Size max_bytes;  /* of those */
-	int wake_every;  /* results */
-	bool may_gather; /* see processes_gather_until() */
-	int64 pause_us;  /* between two jobs; 0: none */
+	int batch_size;         /* the most messages in one transaction */
+	int max_load;           /* jobs per process */
+	Size max_bytes;         /* of those */
+	int wake_every;         /* results */
+	bool may_gather;        /* see processes_gather_until() */
+	int64 pause_us;         /* between two jobs; 0: none */
+	TimestampTz rest_until; /* it gets no job before this */
 
 	/* Set by the pool. */
 	int processes;

@@ -14,6 +14,7 @@
 
 #include "config/settings.h"
 #include "stream.h"
+#include "throttle.h"
 
 #include "lib/stringinfo.h"
 
@@ -22,6 +23,9 @@
 
 /* An endpoint that has only asked to wait, as many times in a row, has a problem after this long. */
 #define REPORT_SLOWED_MS 60000
+
+/* So does one with a message that still waits so long after its first 503. */
+#define REPORT_OUTAGE_MINUTES 5
 
 /* A message that is overdue by this much has gone to another process, or was discarded. */
 #define OVERDUE_MS 60000
@@ -34,7 +38,7 @@
 #define COUNTED_FOR_MS 30000
 
 #define STALL_GRACE_MS 10000 /* beyond the consumer's timeout */
-#define LOOK_EVERY_MS  1000  /* for the process that blocks a stalled consumer */
+#define LOOK_EVERY_MS  1000  /* for the process that blocks a stalled consumer, and for overdue messages */
 #define LOG_AFTER_MS   2000  /* a problem that passes sooner is not logged */
 #define LOG_EVERY_MS   60000 /* absorbed errors */
 
@@ -64,11 +68,18 @@ status_define(ConsumerStatus *status, const ConsumerSpec *definition)
 		forget_failures(status);
 		status->keyless_in_a_row = 0;
 		status->slowed_until = status->late_until = 0;
+		outage_doubt(&status->outage, GetCurrentTimestamp());
 	}
 	status->changed |= status->stats.generation != definition->generation;
 	status->stats.generation = definition->generation;
 	strlcpy(status->stats.name, definition->name, sizeof(status->stats.name));
 	strlcpy(status->stats.queue, definition->queue, sizeof(status->stats.queue));
+}
+
+void
+status_release(ConsumerStatus *status)
+{
+	outage_forget(&status->outage, DT_NOEND);
 }
 
 /* An error or a problem can quote a message, whose sender must not be able to forge lines of the log. */
@@ -159,20 +170,13 @@ count_attempt(ConsumerStatus *status, const JobResult *result, StepClock *clock)
 	}
 }
 
-/* Is a message still expected that is due then?  0 stands for none. */
-static bool
-is_expected(TimestampTz due, StepClock *clock)
-{
-	return due != 0 && !step_elapsed(clock, due, OVERDUE_MS);
-}
-
 /* Count the postponements that slow an endpoint down.  A duplicate gets no answer, so it does not end their series. */
 static void
 count_slowing(ConsumerStatus *status, const JobResult *result, StepClock *clock)
 {
 	if (result->slows && result->outcome == CONSUME_IN_PROGRESS)
 	{
-		if (!is_expected(status->slowed_until, clock))
+		if (status->slowed_until == 0)
 		{
 			status->slowed_in_a_row = 0;
 			status->slowed_since = clock->now;
@@ -231,6 +235,8 @@ status_count_result(ConsumerStatus *status, const JobHeader *job, const JobResul
 	{
 		count_attempt(status, result, clock);
 		count_slowing(status, result, clock);
+		if (result->key_hash != 0)
+			outage_take_result(&status->outage, result, clock->now);
 		if (result->attempt >= REPORT_FAILED)
 			count_late_attempt(status, result, clock);
 	}
@@ -264,6 +270,8 @@ is_excused(const ConsumerStatus *status, const Activity *activity, bool has_reas
 		return is_at_rest(activity);
 	if (activity->in_flight == 0)
 		return activity->consuming || has_reason;
+	if (clock->now < activity->borrower->rest_until)
+		return true;
 	return is_at_rest(activity) && activity->borrower->waiting_since == 0 && !step_reached(clock, status->retry_at);
 }
 
@@ -378,6 +386,33 @@ why_waiting(const Activity *activity, const Conditions *conditions, StepClock *c
 	                          : "all handler processes are busy; consider increasing acemq.max_handlers";
 }
 
+/* Forget the messages of an endpoint that should have come again by now.  Behind a throttle, that can take hours. */
+static void
+forget_overdue(ConsumerStatus *status, const Activity *activity, StepClock *clock)
+{
+	TimestampTz overdue = TimestampTzPlusMilliseconds(clock->now, -OVERDUE_MS);
+
+	if (activity->in_flight > 0 && throttle_is_tight(activity->borrower->pause_us))
+		status->throttled_at = clock->now;
+	if (status->slowed_until != 0 || status->late_until != 0 || outage_since(&status->outage) != DT_NOEND)
+		step_again_in(clock, LOOK_EVERY_MS);
+	if (status->throttled_at >= overdue)
+		return;
+	outage_forget(&status->outage, overdue);
+	if (status->slowed_until < overdue)
+		status->slowed_until = 0;
+	if (status->late_until < overdue)
+		status->late_until = 0;
+}
+
+static bool
+has_long_outage(ConsumerStatus *status, StepClock *clock)
+{
+	TimestampTz since = outage_since(&status->outage);
+
+	return since != DT_NOEND && step_reached(clock, since + REPORT_OUTAGE_MINUTES * USECS_PER_MINUTE);
+}
+
 /* What is wrong although it consumes, or "". */
 static const char *
 why_impaired(ConsumerStatus *status, const Activity *activity, StepClock *clock)
@@ -391,9 +426,12 @@ why_impaired(ConsumerStatus *status, const Activity *activity, StepClock *clock)
 	stall = why_stalled(status, activity, clock);
 	if (stall[0] != '\0')
 		return stall;
-	if (is_expected(status->slowed_until, clock) && status->slowed_in_a_row >= REPORT_FAILED &&
+	if (status->slowed_until != 0 && status->slowed_in_a_row >= REPORT_FAILED &&
 	    step_elapsed(clock, status->slowed_since, REPORT_SLOWED_MS))
 		return psprintf("for over a minute it has only been told to wait: %s", status->stats.last_error);
+	if (has_long_outage(status, clock))
+		return psprintf("a message still waits %d minutes after its first 503; most recently, %s",
+		                REPORT_OUTAGE_MINUTES, outage_answer(&status->outage));
 	if (activity->cannot_spill)
 		return "temporary files could not be written, so it takes one message at a time";
 	if (status->failing_since != 0 && status->postponed && activity->definition->is_stream &&
@@ -407,7 +445,7 @@ why_impaired(ConsumerStatus *status, const Activity *activity, StepClock *clock)
 	    step_elapsed(clock, status->stats.first_failed_at, REPORT_AFTER_MS))
 		return "its last " CppAsString2(REPORT_FAILED) " calls have all failed; see last_error";
 	/* The attempts of an endpoint last for half a day by default, so their end would be a late alarm. */
-	if (activity->definition->process_kind == PROCESS_CALLER && is_expected(status->late_until, clock))
+	if (activity->definition->process_kind == PROCESS_CALLER && status->late_until != 0)
 		return "a message has failed " CppAsString2(REPORT_FAILED) " attempts, and is still retried; see last_error";
 	if (status->keyless_in_a_row >= (status->has_seen_key ? REPORT_KEYLESS : REPORT_NEVER_KEYED))
 		return "no recent message has had the key that ordered_by names, so they are handled in any order";
@@ -429,6 +467,8 @@ current_state(ConsumerStatus *status, const Activity *activity, const Conditions
 		return stopped[0] != '\0' ? CONSUMER_STOPPED : CONSUMER_WAITING;
 	if (activity->consuming && !paused)
 	{
+		if (activity->definition->process_kind == PROCESS_CALLER)
+			forget_overdue(status, activity, clock);
 		*problem = why_impaired(status, activity, clock);
 		return CONSUMER_CONSUMING;
 	}

@@ -6,6 +6,7 @@
 #define ACEMQ_STATUS_H
 
 #include "conditions.h"
+#include "outage.h"
 #include "pool.h"
 
 /* Only status.c writes these. */
@@ -28,6 +29,8 @@ typedef struct ConsumerStatus
 	TimestampTz slowed_since; /* the first of those */
 	TimestampTz slowed_until; /* when the last of their messages is due; 0: there are none */
 	TimestampTz late_until;   /* the same for the messages that have failed many attempts */
+	TimestampTz throttled_at; /* when the pause between requests has last kept messages waiting */
+	Outage outage;
 
 	/* The time without progress, and what is known about it. */
 	TimestampTz stuck_since;   /* moved forward by the time for which it was excused */
@@ -61,6 +64,8 @@ typedef struct Activity
 /* `inherited`: what an earlier worker has counted for it, or NULL. */
 extern void status_init(ConsumerStatus *status, const ConsumerSpec *definition, const ConsumerStats *inherited);
 extern void status_define(ConsumerStatus *status, const ConsumerSpec *definition);
+/* Before it is freed. */
+extern void status_release(ConsumerStatus *status);
 
 /* Show an error as the consumer's last one. */
 extern void status_note_error(ConsumerStatus *status, const char *error, StepClock *clock);

@@ -344,6 +344,9 @@ endpoint_call_finish(EndpointCall *call, JobResult *result)
 	verdict_apply(attempt, result);
 	result->duration_us = call->duration_us;
 	result->slows = call->slows;
+	result->limit_us = answer_limit_us(&call->answer);
+	result->is_unavailable = attempt->verdict == VERDICT_POSTPONE && call->answer.status == HTTP_UNAVAILABLE;
+	result->key_hash = call->twins != NULL ? call->twins->hash : 0;
 
 	/* Other postponements are no errors, but this one explains why the whole endpoint is slow. */
 	if (call->slows && job_is_finished(result) && result->outcome == CONSUME_IN_PROGRESS)

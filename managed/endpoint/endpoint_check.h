@@ -21,6 +21,13 @@ answer_is_busy(const Answer *answer)
 	return answer->status == HTTP_TOO_MANY_REQUESTS || answer->status == HTTP_UNAVAILABLE;
 }
 
+/* The Retry-After of a 429, or else 0. */
+static inline int64
+answer_limit_us(const Answer *answer)
+{
+	return answer->status == HTTP_TOO_MANY_REQUESTS ? 1000 * answer->retry_after_ms : 0;
+}
+
 /* What ends a series of checks early, besides a check without an answer. */
 typedef struct SeriesEnd
 {

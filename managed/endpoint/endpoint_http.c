@@ -17,6 +17,7 @@
 #include "lib/stringinfo.h"
 
 #include "base/text.h"
+#include "retry_after.h"
 
 #define PLACEHOLDER "{consumer}"
 #define NAME_CHARS  "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"
@@ -216,18 +217,6 @@ http_sharing_problem(void)
 
 /* ---- answers ---- */
 
-/* The value of Retry-After is a number of seconds or a date.  -1 if it is neither. */
-static int64
-parse_retry_after(const char *value)
-{
-	time_t date;
-
-	if (value[0] != '\0' && value[strspn(value, "0123456789")] == '\0')
-		return strtoll(value, NULL, 10);
-	date = curl_getdate(value, NULL);
-	return date < 0 ? -1 : Max(date - time(NULL), 0);
-}
-
 /* A callback that returns less than `length` ends the transfer. */
 static size_t
 take_header(char *line, size_t one, size_t length, void *argument)
@@ -236,7 +225,11 @@ take_header(char *line, size_t one, size_t length, void *argument)
 	HttpClient *client = argument;
 
 	if (length > strlen(name) && pg_strncasecmp(line, name, strlen(name)) == 0)
-		client->answer.retry_after_s = parse_retry_after(trimmed(pnstrdup(line + strlen(name), length - strlen(name))));
+	{
+		const char *value = trimmed(pnstrdup(line + strlen(name), length - strlen(name)));
+
+		client->answer.retry_after_ms = retry_after_ms(value, time(NULL));
+	}
 	client->header_bytes += length;
 	return client->header_bytes <= MAX_HEADER_BYTES ? length : 0;
 }
@@ -283,7 +276,7 @@ end_request(HttpClient *client, CURLcode code)
 		const char *reason = why_unanswered(client, code);
 
 		text_reason(answer->text, sizeof(answer->text), reason, strlen(reason));
-		answer->retry_after_s = -1;
+		answer->retry_after_ms = 0;
 	}
 	answer->status = (int) status;
 	curl_multi_remove_handle(http.multi, client->curl);
@@ -433,7 +426,7 @@ http_post(HttpClient *client, const Request *request)
 	CURL *curl = client->curl;
 
 	reset(client);
-	client->answer = (Answer){.retry_after_s = -1};
+	client->answer = (Answer){0};
 	client->header_bytes = client->body_bytes = 0;
 	client->error[0] = '\0';
 	add_headers(client, request);

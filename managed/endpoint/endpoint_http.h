@@ -34,7 +34,7 @@ typedef struct Request
 typedef struct Answer
 {
 	int status;                  /* 0: there was none */
-	int64 retry_after_s;         /* -1: it has no such header */
+	int64 retry_after_ms;        /* 0: it has no such header */
 	bool is_page;                /* its body is HTML */
 	char text[ANSWER_BYTES + 1]; /* the beginning of its body as one clean line, or why there was no answer */
 } Answer;

@@ -7,7 +7,7 @@
  * all pass, the message is to blame.  If none does, the endpoint is down, and gets no message
  * until one passes.  In between, an instance behind a balancer is broken.
  *
- * 429 and 503 also slow the endpoint down: see pacing.c.  If a check gets one of them, a rate
+ * 429 and 503 also slow the endpoint down: see throttle.c.  If a check gets one of them, a rate
  * limiter may stand in front of the route, or the message may have ended the application.  A
  * limiter lets the message pass once the pause is long enough.  So the message is repeated, and
  * only after FREE_REFUSALS does that count as an outage.
@@ -19,6 +19,8 @@
 #include "base/backoff.h"
 #include "base/error_texts.h"
 #include "base/text.h"
+#include "receiver/throttle.h"
+#include "retry_after.h"
 
 /* So many double the pause between requests to about its maximum. */
 #define FREE_REFUSALS 10
@@ -26,6 +28,9 @@
 /* Between two tries of an endpoint that is down. */
 #define RETRY_FIRST_MS 250
 #define RETRY_MAX_MS   5000
+
+/* So many series of checks must fail before a limiter's Retry-After delays the next one. */
+#define FAILURES_BEFORE_REST 3
 
 /* For so long, a status that a check has got is taken for the answer of a broken instance. */
 #define SUSPECT_MS 10000
@@ -36,15 +41,14 @@
 /* A message that has stopped its consumer this often no longer keeps the later ones of its key in memory. */
 #define STOPS_IN_PLACE 3
 
-#define MAX_POSTPONE_S SECS_PER_DAY
-
 /* What is known of an endpoint's failures. */
 typedef struct Health
 {
 	pg_uuid_t consumer;
-	bool is_down;         /* no check of the last series has passed */
-	int failures;         /* since it last gave a message a verdict */
-	TimestampTz retry_at; /* it gets no message before this */
+	bool is_down;           /* no check of the last series has passed */
+	int failures;           /* since it last gave a message a verdict */
+	TimestampTz retry_at;   /* it gets no message before this */
+	TimestampTz rest_until; /* and not even a check before this */
 	char problem[CONSUMER_TEXT];
 	int suspect_status; /* of the last check that has failed without showing that the endpoint is down */
 	TimestampTz suspect_since;
@@ -91,6 +95,17 @@ is_suspect(const Health *health, const Answer *answer)
 	       !has_passed(health->suspect_since, SUSPECT_MS);
 }
 
+/* The checks of an endpoint that is down would starve it behind a limiter that counts its refusals. */
+static void
+rest_if_limited(Health *health, const Answer *answer)
+{
+	int64 limit_us = answer_limit_us(answer);
+
+	if (limit_us > USECS_PER_SEC && health->failures >= FAILURES_BEFORE_REST)
+		health->rest_until =
+		    GetCurrentTimestamp() + throttle_rest_us(limit_us, health->failures - FAILURES_BEFORE_REST);
+}
+
 static void
 note_checks(Health *health, const Checks *checks)
 {
@@ -99,6 +114,8 @@ note_checks(Health *health, const Checks *checks)
 	else if (health->is_down)
 		health->retry_at = 0;
 	health->is_down = checks->passed == 0;
+	if (health->is_down)
+		rest_if_limited(health, &checks->failure);
 	if (checks->passed > 0 && checks->failed > 0)
 		suspect(health, checks);
 }
@@ -109,9 +126,9 @@ judge_must_rest(const JobHeader *job)
 	const Health *health = health_of(job);
 
 	/* The receiver spaces out its own checks. */
-	if (job->kind == JOB_CHECK || GetCurrentTimestamp() >= health->retry_at)
-		return NULL;
-	return pstrdup(health->problem);
+	TimestampTz until = job->kind == JOB_CHECK ? health->rest_until : Max(health->rest_until, health->retry_at);
+
+	return GetCurrentTimestamp() < until ? pstrdup(health->problem) : NULL;
 }
 
 bool
@@ -145,7 +162,7 @@ static bool
 is_postponement(const Answer *answer)
 {
 	if (answer->status == HTTP_CONFLICT || answer->status == HTTP_UNAVAILABLE)
-		return answer->retry_after_s >= 0;
+		return answer->retry_after_ms > 0;
 	return answer->status == HTTP_TOO_MANY_REQUESTS;
 }
 
@@ -180,7 +197,7 @@ judge_by_status(const Answer *answer)
 	if (is_postponement(answer))
 	{
 		judgement.verdict = VERDICT_POSTPONE;
-		judgement.delay_us = Min(Max(answer->retry_after_s, 1), MAX_POSTPONE_S) * USECS_PER_SEC;
+		judgement.delay_us = 1000 * Max(answer->retry_after_ms, RETRY_AFTER_MIN_MS);
 	}
 	else if (answer->status == HTTP_UNPROCESSABLE)
 	{

@@ -1,13 +1,14 @@
-"""nginx with limit_req, in front of an application of endpoint_app.py."""
+"""Rate limiters in front of an application of endpoint_app.py."""
 
 import collections
+import math
 import pathlib
 import socket
 from typing import Self
 
 import processes
 from checks import await_until
-from endpoint_app import App
+from endpoint_app import Answer, App, Request
 
 CONFIGURATION = """
 daemon off;
@@ -37,7 +38,7 @@ LIMITED = {"limit429": 429, "limit503": 503}
 
 
 class Limiter:
-    """Each consumer may make `rate` requests a second.  A refusal has no Retry-After."""
+    """nginx with limit_req.  Each consumer may make `rate` requests a second.  A refusal has no Retry-After."""
 
     def __init__(self, app: App, rate: int, burst: int) -> None:
         self.directory = pathlib.Path(processes.new_dir("nginx"))
@@ -65,3 +66,18 @@ class Limiter:
         """How often it has given each answer."""
         lines = map(str.split, (self.directory / "access.log").read_text().splitlines())
         return collections.Counter(int(status) for path, status in lines if path == f"/acemq/{consumer}")
+
+
+class CountingLimiter:
+    """For App.front.  Like Kong's sliding window, it also counts the requests that it refuses."""
+
+    def __init__(self, limit: int, window_s: int) -> None:
+        self.limit, self.window_s = limit, window_s
+        self.times: list[float] = []
+
+    def __call__(self, request: Request) -> Answer | None:
+        self.times = [at for at in self.times if at > request.at - self.window_s] + [request.at]
+        if len(self.times) <= self.limit:
+            return None
+        wait_s = math.ceil(self.times[-self.limit] + self.window_s - request.at)
+        return Answer(429, "API rate limit exceeded", {"Retry-After": str(wait_s)})

@@ -164,6 +164,21 @@ def test_bad_bytes_in_answers(db, app, relay):
     assert int(re.search(r"VmHWM:\s*(\d+)", status)[1]) < 100 * 1024
 
 
+@pytest.mark.both_installs
+def test_retry_after_is_read_as_people_write_it(db, app, relay):
+    """test/unit/test_retry_after.c has more forms."""
+    then = time.time() + 600
+    values = ["600.0", "599.503", f"{then:.0f}", f"{then:.3f}", f"{then * 1000:.0f}",
+              time.strftime("%a %b %d %Y %T GMT+0900 (Japan Standard Time)", time.gmtime(then + 9 * 3600)),
+              time.strftime("%a, %d %b %Y %T GMT-0330", time.gmtime(then - 3.5 * 3600))]
+    by_id(app, {f"m{n}": [Answer(409, "", {"Retry-After": value})] for n, value in enumerate(values)})
+    define(db, max_attempts=1, ordered_by="payload:n")
+    publish_numbers(db, range(len(values)))
+    await_until(lambda: db.value("SELECT count(*) FROM acemq.dead_letter") == len(values))
+    assert db.sql("SELECT message_id FROM acemq.held_messages WHERE due_at - to_timestamp(%s) BETWEEN '-2 s' AND '1 min'"
+                  " ORDER BY message_id", (then,)) == [(f"m{n}",) for n in range(len(values))]
+
+
 @pytest.mark.long_only
 def test_a_huge_retry_after_means_a_day(db, app, relay):
     app.handle = lambda message: Answer(429, "", {"Retry-After": "9" * 30})

@@ -10,7 +10,7 @@ from checks import await_until
 from consuming import await_consumer, consumer, publish_numbers
 from doctor import await_finding
 from endpoint_app import ACCEPTED, Answer, dead_letters, define, endpoint_relay
-from limiter import LIMITED, Limiter
+from limiter import LIMITED, CountingLimiter, Limiter
 
 long_only = pytest.mark.long_only
 
@@ -34,6 +34,26 @@ def test_a_backlog_passes_nginx_and_loses_no_attempt(db, app, relays, options, b
             statuses = limiter.statuses(name)
             assert statuses[204] == count and 0 < statuses[status] < 4 * count, statuses
     assert {message["attempt"] for message in app.accepted} == {1}
+
+
+@long_only
+@pytest.mark.both_installs
+def test_a_backlog_passes_a_limiter_that_counts_its_refusals(db, app, relay):
+    """A rest is longer than the consumer's timeout allows a call.  test/unit/test_throttle.c has other limiters."""
+    define(db, max_attempts=1, timeout="5 s")
+    app.front = CountingLimiter(limit=4, window_s=6)
+    publish_numbers(db, range(8))
+    await_consumer(db, wait=90, acked=8, retried=0, state="consuming", problem=None)
+    assert "no progress" not in relay.logged()
+
+
+@long_only
+def test_a_consumer_starts_behind_such_a_limiter_that_is_used_up(db, app, relay):
+    app.front = limiter = CountingLimiter(limit=8, window_s=15)
+    limiter.times = [time.monotonic()] * 8
+    define(db, state="stopped", max_attempts=1)
+    publish_numbers(db, [1])
+    await_consumer(db, acked=1, state="consuming")
 
 
 @long_only

@@ -15,8 +15,8 @@ ARCHIVED = \
 	$(addprefix core/amqp/,channel conn consume message publish pump rpc transport window) \
 	$(addprefix core/wire/,claim_check_frame inequivalent label ladder properties wire_fields) \
 	core/base/text core/config/broker_url core/message/copy core/message/received src/base/utf8 src/wire/header_json \
-	core/receiver/timetable core/scheduler/scheduler_message core/verdict/blame \
-	managed/handler/catalog_checks managed/send/claim_timer \
+	core/receiver/throttle core/receiver/timetable core/scheduler/scheduler_message core/verdict/blame \
+	managed/endpoint/retry_after managed/handler/catalog_checks managed/send/claim_timer \
 	$(addprefix test/unit/standin/,contexts encodings errors jsonb)
 
 .SECONDARY:
