@@ -1,4 +1,5 @@
--- How acemq-relay notices migrations, without the event triggers that a managed server refuses.
+-- How acemq-relay notices migrations.  An event trigger cannot do that: an ordinary owner may not
+-- create one, and providers that allow one skip it for some roles, or refuse a major upgrade.
 --
 -- A session keeps parsed expressions, the types of variables and the role's settings, and PostgreSQL does not renew all
 -- of them after DDL.  Nothing says what a session has kept.  So any change of the catalogs outdates all sessions that
