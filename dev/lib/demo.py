@@ -208,7 +208,10 @@ def endpoint(shop: Shop, vhost: Vhost) -> Iterator[None]:
     """The application and its relay run until the end of the block."""
     heading("8. A route of the application handles a queue, whose message waits while the application is down")
     application = Application()
-    shop.run("SELECT acemq.declare_queue('welcome'), acemq.topology_wait('60 s');")
+    shop.run("""
+        SELECT acemq.declare_queue('welcome');
+        SELECT acemq.topology_wait('60 s');
+    """)
     shop.run(readme_block("'acemq.endpoint'"))
     shop.run("""SELECT acemq.outbox_add('', 'welcome', '{"email": "ada@example.com"}');""")
     print(f"    $ ACEMQ_ENDPOINT_URL='{application.url}' ACEMQ_ENDPOINT_SECRET=... acemq-relay consume &")

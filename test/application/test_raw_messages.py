@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from checks import await_until
+from checks import await_empty_outbox, await_until
 from consuming import WAIT, call, consume, publish, role
 from failures import error_of
 from manual import code_block
@@ -109,3 +109,25 @@ def test_bad_input_fails_at_the_call(db):
                      "SELECT pg_size_bytes(current_setting('acemq.max_body_size'))")
     refused("54000", "body", body=bytes(limit + 1))
     assert db.sql("SELECT FROM acemq.outbox") == []
+
+
+def test_the_manuals_handler_derives_the_id_and_passes_the_key_on(db):
+    """The handler runs twice for each message, as after a restore.  Other publishers' ids and keys can be long."""
+    def forwarded():
+        for message_id, key in ("m1", "order-1"), ("m2", None), ("m" * 255, "k" * 300), (None, None):
+            publish(db, b"1", message_id=message_id, headers={"ordering-key": key} if key else {})
+        messages = db.vhost.drain("out", 4, WAIT)
+        await_empty_outbox(db)
+        return {m.properties.message_id: m.headers.get("ordering-key") for m in messages}
+
+    db.vhost.declare("out", "archive")
+    db.sql(code_block("outbox/sending.md", "sql", "Forward a message"))
+    db.sql("""CREATE TABLE lanes (key text);
+              CREATE FUNCTION note_lane() RETURNS trigger LANGUAGE plpgsql
+              AS 'BEGIN INSERT INTO public.lanes VALUES (NEW.ordering_key); RETURN NULL; END';
+              CREATE TRIGGER note AFTER INSERT ON acemq.outbox FOR EACH ROW EXECUTE FUNCTION note_lane();
+              GRANT INSERT ON lanes TO PUBLIC""")
+    consume(db, "PERFORM public.forward(m);", idempotency_key="none")
+    repeated = dict(forwarded().items() & forwarded().items())
+    assert len(repeated) == 3 and (repeated["forwarded-m1"], repeated["forwarded-m2"]) == ("order-1", None)
+    assert {key for (key,) in db.sql("TABLE lanes")} == set(repeated.values())
