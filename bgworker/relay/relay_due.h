@@ -35,6 +35,10 @@ extern void due_look_ahead(void);
 extern void due_scan(int limit, StoreReader reader, void *arg);
 /* The last due time that the scan has come to. */
 extern TimestampTz due_read_upto(void);
+/* The row was in the table when the relay started. */
+extern bool due_is_inherited(const OutboxRow *row);
+/* The row is a timer that got a new id before the start, and the scan has yet to read earlier ones. */
+extern bool due_may_precede(const OutboxRow *row);
 
 /* The scan meets a lane that has its share: shall it wait?  Has it met one? */
 extern bool due_wait_for_lane(void);

@@ -176,17 +176,29 @@ waits_for_survey(const OutboxRow *row)
 	return !unread_is_surveyed() && !due_is_catching_up() && !memory_keeps_its_id(row);
 }
 
+/* The earlier timers may be of its lane.  Without room for lanes, they wait for the forward scan instead. */
+static bool
+waits_for_earlier_timers(const FetchState *state, const OutboxRow *row)
+{
+	return (state->source == SOURCE_FORWARD || state->source == SOURCE_LANE) && due_may_precede(row) &&
+	       lanes_count() <= RELAY_LANES_MAX;
+}
+
 /*
  * A lane lists as many timers as it can have had in memory.  Once it has given one
  * a new id, the next ones follow.
+ *
+ * After a start, later timers may have new ids already.  So the lane must then list all
+ * that the last relay had listed, had in memory, or had sent and not yet deleted.
  */
 static bool
 gets_new_id(const Lane *lane, const OutboxRow *row)
 {
 	int most = 2 * Max(RELAY_STRICT_ROWS, lane->kind == LANE_ORDERING_KEY ? 0 : acemq_max_in_flight);
+	bool is_full = due_is_inherited(row) ? lane->timers.count + lane->nrows >= most + 2 * acemq_max_in_flight
+	                                     : lane->timers.count >= most;
 
-	return (lane->requeued || lane->timers.count >= most) && !memory_keeps_its_id(row) &&
-	       !lane_lists_timer(lane, row->id);
+	return (lane->requeued || is_full) && !memory_keeps_its_id(row) && !lane_lists_timer(lane, row->id);
 }
 
 /*
@@ -360,6 +372,8 @@ deal_with(FetchState *state, const OutboxRow *row)
 		return true;
 	}
 	if (state->source == SOURCE_DUE && waits_for_survey(row))
+		return false;
+	if (waits_for_earlier_timers(state, row))
 		return false;
 	if (row->ends_scan && (state->lane_goes_on || unread_may_precede(row)))
 		return false;

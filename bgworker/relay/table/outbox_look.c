@@ -98,7 +98,12 @@ store_first_due(int64 from, int64 upto)
 TimestampTz
 store_newest(void)
 {
-	static SavedPlan statement = {"SELECT " SINCE " FROM acemq.outbox ORDER BY id DESC LIMIT 1", 0, {0}};
+	/* A timer with a new id loses its due time when it is tried.  A time that is too late does no harm. */
+	static SavedPlan statement = {"SELECT GREATEST(" SINCE ", published_at,"
+	                              " CASE WHEN attempts OPERATOR(pg_catalog.<>) 0 THEN pg_catalog.now() END)"
+	                              " FROM acemq.outbox ORDER BY id DESC LIMIT 1",
+	                              0,
+	                              {0}};
 
 	return look_up_time(&statement, NULL);
 }

@@ -65,7 +65,7 @@ extern TimestampTz store_first_due(int64 from, int64 upto);
 /* When the oldest copy that the broker has refused was added, 0 when there is none. */
 extern TimestampTz store_oldest_stuck(void);
 
-/* When the row that was added last could have gone out at the earliest, 0 when the table is empty. */
+/* When the row with the highest id could have gone out, or later if it has been tried; 0: the table is empty. */
 extern TimestampTz store_newest(void);
 
 /* From inside a StoreReader: a copy in `context` with its body; one palloc chunk, freed with pfree(). */
