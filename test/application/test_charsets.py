@@ -79,7 +79,7 @@ def test_a_label_is_refused_exactly_if_a_consumer_would_misread_the_text(offline
 def test_the_reason_for_parking_names_the_labels(db):
     db.sql("CREATE FUNCTION take(payload jsonb) RETURNS void LANGUAGE sql AS ''")
     db.vhost.declare("q")
-    call(db, "consumer_create", "q", "q", "take")
+    call(db, "consumer_define", "q", "q", "take", '{"dead_letters": "queue"}')
     await_consumer(db, state="consuming")
     for labels, expected in [
             ({"content_type": "application/xml"}, 'the content type is not JSON (content type "application/xml")'),

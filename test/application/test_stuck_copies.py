@@ -12,7 +12,7 @@ from consuming import WAIT, call, consume, publish, role
 def test_a_stuck_copy_is_reported_until_it_is_discarded_or_released(db, release_all):
     db.configure(max_attempts=1, retry_delay="1h", retry_delay_max="1h")
     db.vhost.declare("q.dlq", x_max_length=0, x_overflow="reject-publish")
-    consume(db, "RAISE 'no';")
+    consume(db, "RAISE 'no';", dead_letters="queue")
     publish(db, 1)
     publish(db, 2)
     await_until(lambda: db.value("SELECT sum(attempts) FROM acemq.outbox_pending") == 2, WAIT)

@@ -24,7 +24,7 @@ def test_peek_shows_the_payload_or_null_and_a_message_handler_gets_no_unread_avr
         db.sql(f"SET ROLE {operator}")
         assert [payload for payload, in db.sql("SELECT payload FROM acemq.peek('q')")] == expected
     await_until(lambda: db.vhost.count("q") == 6, 60, "the messages are back")
-    consume(db, declare=False)
+    consume(db, declare=False, dead_letters="queue")
     assert [effect["payload"] for effect in await_effects(db, 4)] == expected[:4]
     await_until(lambda: db.vhost.count("q.parked") == 2, 60, "two are parked")
     assert [message.body for message in db.vhost.drain("q.parked")] == [body + b"\0", UNKNOWN_ID]
@@ -65,7 +65,7 @@ def test_a_jsonb_handlers_message_is_parked_until_its_schema_is_imported(db):
     db.sql("CREATE TABLE got (payload jsonb); CREATE FUNCTION take(jsonb) RETURNS void LANGUAGE sql"
            " AS 'INSERT INTO got VALUES ($1)'")
     db.vhost.declare("q")
-    call(db, "consumer_create", "q", "q", "take")
+    call(db, "consumer_define", "q", "q", "take", '{"dead_letters": "queue"}')
     publish_all(db, [(body, AVRO) for body in (frame, UNKNOWN_ID, b"{}", frame + b"\x02")])
     await_until(lambda: db.sql("TABLE got") == [({"n": 1},)] and db.vhost.count("q.parked") == 3, 60,
                 "three are parked")

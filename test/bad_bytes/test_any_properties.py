@@ -40,8 +40,8 @@ def test_random_deliveries(encoded_db, undecoded, long_run):
     for queue in ("accepts", "fails", "serves"):
         db.vhost.declare(queue, "all", kind="fanout")
     consume(db, "PERFORM acemq.schedule_in('1 day', '', 'later', '{}');", "accepts", idempotency_key="none",
-            on_error="dead_letter", ordered_by="payload:k")
-    consume(db, "RAISE 'é %', left(m.type, 300);", "fails", max_attempts=2, retry_delay="0")
+            on_error="dead_letter", ordered_by="payload:k", dead_letters="queue")
+    consume(db, "RAISE 'é %', left(m.type, 300);", "fails", max_attempts=2, retry_delay="0", dead_letters="queue")
     consume(db, "RETURN m.headers;", "serves", "jsonb", mode="serve", idempotency_key="header:x-acemq-type")
     messages = [(body, Raw(n, rng)) for n, body in enumerate(BODIES * (60 if long_run else 5))]
     send(db, messages, rng)
@@ -58,7 +58,8 @@ def test_random_deliveries(encoded_db, undecoded, long_run):
 
 
 def test_headers_that_fill_a_frame(db, undecoded):
-    consume(db, "RAISE 'boom';", db.vhost.declare("q", "all", kind="fanout"), max_attempts=2, retry_delay="0")
+    consume(db, "RAISE 'boom';", db.vhost.declare("q", "all", kind="fanout"), max_attempts=2, retry_delay="0",
+            dead_letters="queue")
     rng = random.Random(1)
     messages = [(b"{}", Raw(n, rng)) for n in range(6)]
     for room, (_, properties) in zip((0, 10, 60, 100, 150, 300), messages):

@@ -137,7 +137,8 @@ def test_dead_letters_wait_for_the_node_of_their_queue(cluster, nodes, vhosts):
     """The dead-letter queue is a classic one.  The consumer goes on without it."""
     with relaying(cluster, vhosts) as db:
         db.sql("""CREATE FUNCTION refuse(jsonb) RETURNS acemq.ack LANGUAGE sql AS $$ SELECT acemq.reject('no') $$;
-                  SELECT acemq.declare_queue('events'), acemq.consumer_create('events', 'events', 'refuse')""")
+                  SELECT acemq.declare_queue('events');
+                  SELECT acemq.consumer_define('events', 'events', 'refuse', '{"dead_letters": "queue"}')""")
         await_until(lambda: db.value("SELECT state FROM acemq.consumers") == "consuming", 60, "it consumes")
         with leader_of(nodes, vhosts[0], "events.dlq").stopped():
             message_id = db.value("SELECT acemq.outbox_add('', 'events', '1')")

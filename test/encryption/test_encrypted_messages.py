@@ -29,7 +29,8 @@ def test_what_cannot_be_decrypted_is_parked_at_once(db, argument, bodies):
     bad = [seal("new", b"secret"), seal("k", b"secret", bytes(32)), b"plain"]
     send(db, [seal("k", b"secret"), *bad, seal("k", b"secret")])
     mark = db.cluster.log_mark()
-    call(db, "consumer_create", "q", "q", "handle", max_attempts=5, retry_delay="1 min")
+    call(db, "consumer_define", "q", "q", "handle",
+         '{"max_attempts": 5, "retry_delay": "1 min", "dead_letters": "queue"}')
     await_consumer(db, parked=3)
     parked = db.vhost.drain("q.parked", 3, WAIT)
     assert [(m.body, m.properties.content_type) for m in parked] == [(body, ENCRYPTED) for body in bad]

@@ -76,7 +76,7 @@ def test_a_park_reason_names_the_cause(db):
         (b"(\xb5/\xfd", label(JSON, "zstd"), "other than gzip"), (TEXT.encode("utf-16"), label(), "is UTF-16"),
         (b'"\x00\x00\xd8"\x00', label(JSON, "UTF-16"), "from UTF-16LE"),
         (b"\0\0\0\2{}", label(springBatchFormat="lengthHeader4"), "Spring batch")]
-    consume(db)
+    consume(db, dead_letters="queue")
     publish_all(db, [(body, properties) for body, properties, _ in causes])
     for (body, _, cause), parked in zip(causes, db.vhost.drain("q.parked", len(causes), WAIT)):
         assert parked.body == body and cause in parked.headers["x-acemq-error"]
@@ -85,7 +85,7 @@ def test_a_park_reason_names_the_cause(db):
 
 def test_the_limit_on_an_expanded_body_is_exact(db):
     db.configure(max_body_size="8kB")
-    consume(db, on_error="dead_letter", ordered_by="payload:k")
+    consume(db, on_error="dead_letter", ordered_by="payload:k", dead_letters="queue")
     publish_all(db, [(gzip.compress(b"[1]".ljust(size)), label(JSON, "gzip")) for size in (8192, 8193)]
                 + [(b"[2]".ljust(16384), label("text/plain"))])
     assert [effect["payload"] for effect in await_effects(db, 2)] == [[1], [2]]
@@ -95,7 +95,7 @@ def test_the_limit_on_an_expanded_body_is_exact(db):
 @pytest.mark.extension_only("the plain install has no setting max_payload_size")
 def test_the_limit_on_a_parsed_body_is_exact(db):
     db.configure(max_payload_size="16kB")
-    consume(db, on_error="dead_letter", ordered_by="payload:k")
+    consume(db, on_error="dead_letter", ordered_by="payload:k", dead_letters="queue")
     publish_all(db, [(b"[2]".ljust(size), label("text/plain")) for size in (16384, 16385)]
                 + [(b"%PDF".ljust(20000), label("application/octet-stream"))])
     assert [effect["payload"] for effect in await_effects(db, 2)] == [[2], None]

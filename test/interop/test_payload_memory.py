@@ -38,7 +38,7 @@ def parked(db, queue):
 @pytest.mark.parametrize("queue, content_type, ordered_by", [
     ("labelled", "application/json", "none"), ("ordered", None, "payload:k"), ("generic", "text/plain", "none")])
 def test_json_that_exhausts_the_memory_is_parked_once(capped, queue, content_type, ordered_by):
-    consume(capped, queue=queue, on_error="dead_letter", ordered_by=ordered_by)
+    consume(capped, queue=queue, on_error="dead_letter", ordered_by=ordered_by, dead_letters="queue")
     mark = capped.cluster.log_mark()
     body = b"[" + b'{"a":1,"b":2},' * (15 * MB // 14 - 1) + b"0]"
     publish_all(capped, [(body, {"content_type": content_type}), ({}, {})], queue)
@@ -52,7 +52,7 @@ def test_json_that_exhausts_the_memory_is_parked_once(capped, queue, content_typ
 
 @pytest.mark.long_only
 def test_a_body_that_expands_to_a_gigabyte_is_parked(capped):
-    consume(capped)
+    consume(capped, dead_letters="queue")
     bomb = gzip.compress(b" " * 32 * MB) * 32
     publish(capped, bomb, content_type="application/json", content_encoding="gzip")
     assert parked(capped, "q.parked") == [

@@ -137,7 +137,7 @@ def test_a_missing_file_parks_and_an_unreadable_one_retries(db, directory):
     (directory / "link").symlink_to("../outside")
     os.mkfifo(directory / "fifo")
     db.sql("INSERT INTO acemq.claim_check VALUES ('both', '2')")
-    consume(db, max_attempts=2, retry_delay="0")
+    consume(db, max_attempts=2, retry_delay="0", dead_letters="queue")
     publish_all(db, [(CHECKED + key, {}) for key in (
         b"missing", b"../outside", b".hidden", b"half.partial", b"both\0", b"locked", b"link", b"fifo", b"both")])
     await_consumer(db, parked=5, retried=3, dead_lettered=3, acked=1)

@@ -36,7 +36,7 @@ def test_a_good_message_does_not_hide_dead_letters_in_the_table(db):
 @pytest.mark.long_only
 def test_the_queues_of_consumers_and_applications(db):
     db.sql("CREATE TABLE fixed (); GRANT SELECT ON fixed TO PUBLIC")
-    consume(db, UNTIL_FIXED, max_attempts=1)
+    consume(db, UNTIL_FIXED, max_attempts=1, dead_letters="queue")
     consume(db, "RAISE 'declined';", "quotes", "jsonb", mode="serve", max_attempts=1)
     call(db, "declare_queue", "charges", "classic")
     call(db, "topology_wait", "60 s")

@@ -58,8 +58,8 @@ def test_counts_go_on_after_a_lost_connection_and_write_no_wal(db):
 @pytest.mark.long_only
 def test_the_queues_of_256_consumers(db):
     function = handler(db)
-    db.sql("SELECT acemq.declare_queue('q' || n, 'classic'), acemq.consumer_create('q' || n, 'q' || n, %s) "
-           "FROM generate_series(1, 256) n", (function,))
+    db.sql("SELECT acemq.declare_queue('q' || n, 'classic'), acemq.consumer_define('q' || n, 'q' || n, %s, %s) "
+           "FROM generate_series(1, 256) n", (function, '{"dead_letters": "queue"}'))
     await_queues(db, {f"q{n}{suffix}": (0, int(not suffix))
                       for n in range(1, 257) for suffix in ("", ".dlq", ".parked")})
     assert len(queue_metric(db)) == 768

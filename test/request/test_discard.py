@@ -87,7 +87,7 @@ def test_resend_moves_one_message(db):
 
 
 def test_a_corrected_payload_is_labelled_as_what_it_is(db):
-    consume(db)
+    consume(db, dead_letters="queue")
     labels = {"application/json; charset=utf-16": "application/json",
               "application/vnd.a+json": "application/vnd.a+json"}
     mark = db.cluster.log_mark()

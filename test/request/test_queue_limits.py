@@ -197,7 +197,7 @@ def test_where_queues_are_quorum_by_default(cluster, broker, relay_settings):
             db.sql("SELECT acemq.declare_queue(q) FROM unnest('{q, old, own, own.dlq}'::text[]) q")
             call(db, "topology_wait", "60 s")
             for queue in ("q", "old"):
-                consume(db, "RAISE 'no';", queue, declare=False)
+                consume(db, "RAISE 'no';", queue, declare=False, dead_letters="queue")
                 publish(db, {"n": 1}, queue, message_id="m1")
                 publish(db, b"{", queue, message_id="m2", content_type="application/json")
                 await_depth(db, queue + ".dlq", 1)

@@ -227,7 +227,7 @@ def test_a_replay_that_is_cut_off_loses_nothing(db, frame, nth):
 
 def test_a_replayed_message_is_tried_afresh_whatever_set_it_aside(db):
     consume(db, """CASE m.id WHEN 'm1' THEN RAISE 'broken'; WHEN 'm2' THEN RAISE SQLSTATE 'AQ100';
-                   ELSE PERFORM pg_terminate_backend(pg_backend_pid()); END CASE;""")
+                   ELSE PERFORM pg_terminate_backend(pg_backend_pid()); END CASE;""", dead_letters="queue")
     publish_numbers(db, [1, 2, 3])
     await_depth(db, "q.parked", 1)
     await_depth(db, "q.dlq", 2)
@@ -239,7 +239,7 @@ def test_a_replayed_message_is_tried_afresh_whatever_set_it_aside(db):
 
 
 def test_a_replay_into_a_failing_handler_makes_one_pass(db):
-    consume(db, "RAISE 'still broken';")
+    consume(db, "RAISE 'still broken';", dead_letters="queue")
     db.vhost.declare("q", exchange="orders", binding="placed")
     publish_all(db, [({"n": n}, {}) for n in range(100)], "placed", "orders")
     await_depth(db, "q.dlq", 100)

@@ -64,7 +64,7 @@ def test_a_drained_message_stays_whole_until_the_reset(app):
 
 def test_scheduled_messages_retries_and_dead_letters_arrive_when_they_are_due(app):
     call(app, "declare_queue", "own")
-    consume(app, "RAISE 'no';", max_attempts=2, retry_delay="1 min")
+    consume(app, "RAISE 'no';", max_attempts=2, retry_delay="1 min", dead_letters="queue")
     add(app, message_id="bad")
     call(app, "schedule_in", "1 h", "", "own", "1", message_id="outbox")
     call(app, "schedule_in", "1 h", "", "own", "1", message_id="ladder", via="ladder")

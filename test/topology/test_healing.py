@@ -67,7 +67,7 @@ def test_a_consumer_gets_its_queue_and_binding_back(db):
 
 
 def test_a_consumer_gets_its_dead_letter_and_parked_queues_back(db):
-    consume(db, "RAISE 'no';")
+    consume(db, "RAISE 'no';", dead_letters="queue")
     for queue, body in [("q.dlq", b"1"), ("q.parked", b"{")]:
         db.vhost.delete(queue)
         publish(db, body, content_type="application/json")

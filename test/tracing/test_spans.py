@@ -120,7 +120,8 @@ def test_retries_and_dead_letters(db, collector):
                              WHEN 'reject' THEN RETURN acemq.reject('no');
                              WHEN 'park' THEN RETURN acemq.park('later');
                              ELSE END CASE;
-                   RETURN NULL;""", returns="acemq.ack", max_attempts=2, retry_delay="20 ms", retry_backoff=1)
+                   RETURN NULL;""", returns="acemq.ack", max_attempts=2, retry_delay="20 ms", retry_backoff=1,
+            dead_letters="queue")
     for name in ("cast", "raise", "reject", "park", "twice", "twice"):
         publish(db, "secret", message_id=name, headers={"traceparent": PARENT})
     publish(db, b"{secret", message_id="garbled", content_type="application/json", headers={"traceparent": PARENT},
