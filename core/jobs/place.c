@@ -141,6 +141,8 @@ put_envelope(StringInfo json, StringInfo bytes, const Place *place)
 	put_attribute(json, "message_id", place->message->id);
 	put_attribute(json, "correlation_id", place->message->correlation_id);
 	put_attribute(json, "type", place->message->type);
+	put_int(json, "payload_version", place->message->version);
+	put_attribute(json, "first_routing_key", place->message->routing_key);
 	put(json, "headers", "");
 	fields_append_json(json, &headers);
 	(void) put_binary(json, bytes, "exchange", job->exchange);

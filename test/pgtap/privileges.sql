@@ -52,6 +52,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consum
               ARRAY['consumer_create', 'consumer_alter', 'consumer_pause', 'consumer_resume', 'consumer_drop', 'consumer_seek',
                     'consumer_skip',
                     'dead_letter_retry', '_dead_letter_retry', 'dead_letter_discard', '_dead_letter_discard',
+                    'dead_letter_check', '_dead_letter_check', 'dead_letter_restore', '_dead_letter_restore',
                     'former_consumer_drop', '_former_consumer_drop',
                     'consumer_define', 'slip', 'saga_define', 'saga_drop', 'accept', 'retry', 'postpone', 'reject', 'park', 'make_message', 'version',
                     'deploy_begin', 'deploy_try_begin', 'deploy_end', '_deploy_leftovers', '_deploy_finish', '_consumer_move',
@@ -94,7 +95,9 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_operat
                     'worker_restart', 'idempotency_purge', 'schema_import', 'claim_check_purge', 'consumer_pause', 'consumer_resume',
                     'consumer_skip',
                     'dead_letter_retry', '_dead_letter_retry', 'dead_letter_discard', '_dead_letter_discard',
+                    'dead_letter_check', '_dead_letter_check', 'dead_letter_restore', '_dead_letter_restore',
                     'former_consumer_drop', '_former_consumer_drop',
+                    'dead_letter_ids', 'find_message_rows', 'outbox_body', 'outbox_retention',
                     'discard', 'resend', 'find_message', '_queue_depths', '_relay_queues', '_relay_queues_checked',
                     'queue_info', 'peek', 'replay', 'slip', 'saga_wait', 'saga_cancel', 'saga_retry', 'saga_purge',
                     '_consumer_stats', '_consume_report'], 'an operator');
@@ -104,7 +107,7 @@ SELECT set_eq($$SELECT function FROM may WHERE function !~ '^_' GROUP BY functio
               'every other public function belongs to a duty');
 SELECT set_eq($$SELECT c.relname::text FROM pg_class c WHERE c.relnamespace = 'acemq'::regnamespace
                 AND has_table_privilege('acemq_test_operator', c.oid, 'SELECT') AND c.relkind <> 'S'$$,
-              ARRAY['queues', 'outbox_sent', 'dead_letters', 'held_messages', 'former_consumers',
+              ARRAY['queues', 'outbox_sent', 'dead_letters', 'dead_letter_groups', 'held_messages', 'repairs', 'former_consumers',
                     'outbox_pending', 'outbox_retired', 'status', 'metrics', 'consumers', 'topology', 'sagas'],
               'an operator reads the views and no table');
 SELECT is_empty($$SELECT c.relname FROM pg_class c, unnest(ARRAY['acemq_test_operator', 'acemq_test_producer', 'acemq_test_stores', 'acemq_test_usage']) r

@@ -73,12 +73,14 @@ DECLARE
     stamps constant bytea := acemq._amqp_header('x-acemq-attempt', 'I', int4send(1))
         || acemq._amqp_header('acemq-replayed-from', 'S', 'acemq.dead_letters')
         || acemq._amqp_header('acemq-replay-count', 'I', int4send(least(replays + 1, 2147483647)::integer));
-    claim constant text := acemq._claim_of_body(body);
+    claim text := acemq._claim_of_body(body);
     lane constant bigint := place -> 'lane';
     former_id constant bigint := place -> 'id';
     claimed_body bytea;
     key_type text;
-    former_key text;
+    former acemq.dead_letter;
+    corrected acemq.dead_letter;
+    ordering_key text := place ->> 'ordering_key';
     c acemq.consumer;
 BEGIN
     IF lane IS NOT NULL THEN
@@ -92,12 +94,18 @@ BEGIN
     -- This comes first, or the row would count as its own duplicate.  One that is gone has been discarded.
     IF former_id IS NOT NULL THEN
         DELETE FROM acemq.dead_letter d WHERE d.id = former_id AND (d.consumer_id = c.id AND d.lane IS NOT NULL) IS TRUE
-        RETURNING coalesce(key, acemq._current_key(d)) INTO former_key;
+        RETURNING d.* INTO former;
         IF NOT FOUND THEN
             RETURN true;
         END IF;
-        key := former_key;
+        key := coalesce(key, acemq._current_key(former));
+        -- A correction may have changed the message's ordered_by value, but not the key that it holds.
+        IF former.lane = lane AND lane <> -1 THEN
+            ordering_key := former.ordering_key;
+        END IF;
     END IF;
+    corrected := CASE WHEN former.first_body IS NOT NULL THEN former
+                      ELSE acemq._take_first_body(c.name, c.id, c.run_as, m.id, m.headers, body) END;
     IF c.idempotency_key = 'id' THEN
         key := coalesce(key, acemq._scoped_key(c.idempotency_scope, m.id));
         key_type := m.type;
@@ -113,12 +121,15 @@ BEGIN
         IF former_id IS NULL AND EXISTS (SELECT FROM acemq.dead_letter d WHERE d.key = key
                    AND (d.consumer = c.name AND (d.consumer_id = c.id OR d.run_as = c.run_as)
                         AND (d.lane IS NULL) = (lane IS NULL) AND (lane IS NULL OR d.consumer_id = c.id)
-                        AND d.body = body AND (key_type IS NULL OR d.type = key_type)) IS TRUE) THEN
+                        AND d.kind <> 'retried' AND d.body = body AND (key_type IS NULL OR d.type = key_type)) IS TRUE) THEN
             RETURN true;
         END IF;
     END IF;
-    -- A view on the store would keep its owner from altering it.
-    IF claim IS NOT NULL THEN
+    IF corrected.first_body IS NOT NULL THEN
+        claim := corrected.claim;
+        claimed_body := corrected.claimed_body;
+    ELSIF claim IS NOT NULL THEN
+        -- A view on the store would keep its owner from altering it.
         SELECT r.payload INTO claimed_body FROM acemq._on_outbox($q$
             SELECT payload::bytea FROM acemq.claim_check WHERE key = $1 ->> 'key' AND octet_length(payload) <= ($1 -> 'limit')::bigint
             $q$, jsonb_build_object('key', claim, 'limit', acemq._max_body_size())) AS r (payload bytea);
@@ -129,12 +140,19 @@ BEGIN
     LOOP
         INSERT INTO acemq.dead_letter (id, consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, attempts,
                                        error, error_code, error_context, headers, payload, properties, body, key, claim, claimed_body,
-                                       lane, lane_rule, ordering_key, received_at, key_scope, key_selector)
+                                       lane, lane_rule, ordering_key, received_at, key_scope, key_selector,
+                                       payload_version, first_routing_key, error_group,
+                                       corrected_at, first_properties, first_body, first_payload)
         VALUES (coalesce(former_id, nextval('acemq.dead_letter_id_seq')),
                 c.id, c.name, c.run_as, coalesce(m.queue, c.queue), kind, m.id, m.correlation_id, m.type, m.attempt,
                 error, error_code, error_context, coalesce(m.headers, '{}'), m.payload, properties, body, key, claim, claimed_body,
-                lane, coalesce((place -> 'lane_rule')::integer, 0), place ->> 'ordering_key',
-                acemq._held_time((place -> 'received')::bigint), c.idempotency_scope, c.idempotency_key)
+                lane, coalesce((place -> 'lane_rule')::integer, 0), ordering_key,
+                acemq._held_time((place -> 'received')::bigint), c.idempotency_scope, c.idempotency_key,
+                m.version, m.routing_key,
+                acemq._error_group(c.name, m.type, kind, place ->> 'cause', jsonb_exists(place, 'awaits'),
+                                   error_code, (place ->> 'http_status')::integer, error_context, error),
+                corrected.corrected_at, corrected.first_properties, corrected.first_body,
+                corrected.first_payload)
         ON CONFLICT (id) DO NOTHING;
         IF FOUND THEN
             RETURN true;

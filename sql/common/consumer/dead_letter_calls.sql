@@ -2,6 +2,7 @@
 --
 -- A row with a lane keeps its place among the messages of its key: see held.sql.  Its retry changes
 -- the row, and the consumer reads it from there.  Any other row is sent through the outbox.
+-- correction.sql replaces a payload.
 
 CREATE OR REPLACE FUNCTION acemq._dead_letter_check_role(caller name, run_as name, id bigint) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -12,44 +13,77 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._dead_letter_check_role IS 'internal: raises an error unless the caller may act for a consumer''s role';
 
--- Of two sessions that take the same row, the second waits for the first, and then finds none, or a
+CREATE OR REPLACE FUNCTION acemq._dead_letter_check_access(caller name, d acemq.dead_letter) RETURNS void
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    IF d.id IS NOT NULL AND NOT acemq._is_operator(caller) THEN
+        PERFORM acemq._dead_letter_check_role(
+            caller, coalesce((SELECT c.run_as FROM acemq.consumer c WHERE c.id = d.consumer_id), d.run_as), d.id);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._dead_letter_check_access IS 'internal: raises an error unless the caller may handle a row';
+
+-- Of two sessions that lock the same row, the second waits for the first, and then finds none, or a
 -- message that is no dead letter any more.
-CREATE OR REPLACE FUNCTION acemq._dead_letter_take(caller name, id bigint) RETURNS acemq.dead_letter LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION acemq._dead_letter_lock(caller name, id bigint) RETURNS acemq.dead_letter LANGUAGE plpgsql AS $$
 #variable_conflict use_variable
 DECLARE
-    taken acemq.dead_letter;
+    locked acemq.dead_letter;
 BEGIN
     IF id IS NULL THEN
         PERFORM acemq._refuse('22004', 'id', 'must not be null',
                               'Pass an id from the view acemq.dead_letters or acemq.held_messages.');
     END IF;
+    -- The consumer is locked before its row, as a deploy does it.  That may give the row to a successor meanwhile.
+    -- With "lane IS NOT NULL" the planner could take the index of the lanes.
+    PERFORM acemq._announce_held_change(d.consumer_id) FROM acemq.dead_letter d
+    WHERE d.id = id AND num_nonnulls(d.lane) = 1;
+    SELECT d.* INTO locked FROM acemq.dead_letter d WHERE d.id = id AND d.kind <> 'retried' FOR UPDATE;
+    IF locked.lane IS NOT NULL THEN
+        PERFORM acemq._announce_held_change(locked.consumer_id);
+    END IF;
+    PERFORM acemq._dead_letter_check_access(caller, locked);
+    RETURN locked;
+END $$;
+COMMENT ON FUNCTION acemq._dead_letter_lock IS 'internal: locks and returns a row that the caller may handle';
+
+CREATE OR REPLACE FUNCTION acemq._dead_letter_take(caller name, id bigint) RETURNS acemq.dead_letter LANGUAGE plpgsql AS $$
+#variable_conflict use_variable
+DECLARE
+    taken acemq.dead_letter;
+BEGIN
     -- With "lane IS NULL" the planner could take the index of the retention.
-    DELETE FROM acemq.dead_letter d WHERE d.id = id AND num_nonnulls(d.lane) = 0 RETURNING d.* INTO taken;
+    DELETE FROM acemq.dead_letter d WHERE d.id = id AND num_nonnulls(d.lane) = 0 AND d.kind <> 'retried'
+    RETURNING d.* INTO taken;
     IF NOT FOUND THEN
-        -- The consumer is locked before its row, as a deploy does it.  That may give the row to a successor meanwhile.
-        PERFORM acemq._announce_held_change(d.consumer_id) FROM acemq.dead_letter d WHERE d.id = id;
-        SELECT d.* INTO taken FROM acemq.dead_letter d WHERE d.id = id AND num_nonnulls(d.lane) = 1 FOR UPDATE;
-        PERFORM acemq._announce_held_change(taken.consumer_id) WHERE FOUND;
+        RETURN acemq._dead_letter_lock(caller, id);
     END IF;
-    IF taken.id IS NOT NULL AND NOT acemq._is_operator(caller) THEN
-        PERFORM acemq._dead_letter_check_role(
-            caller, coalesce((SELECT c.run_as FROM acemq.consumer c WHERE c.id = taken.consumer_id), taken.run_as), id);
-    END IF;
+    PERFORM acemq._dead_letter_check_access(caller, taken);
     RETURN taken;
 END $$;
 COMMENT ON FUNCTION acemq._dead_letter_take IS
     'internal: returns a row that the caller may handle, and deletes it, or only locks it if it has a lane';
 
 -- A consumer that was renamed has a successor on the same queue.  One whose state is still kept may have lost its name to another.
-CREATE OR REPLACE FUNCTION acemq._dead_letter_destination(caller name, d acemq.dead_letter) RETURNS text LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION acemq._dead_letter_destination(caller name, d acemq.dead_letter)
+    RETURNS acemq.consumer LANGUAGE plpgsql
+AS $$
 DECLARE
-    c record;
+    c acemq.consumer;
 BEGIN
-    SELECT name, queue, run_as, stream_offset INTO c FROM acemq.consumer
+    -- A row that holds a key stays with its consumer, and needs another only if that one is gone.
+    IF d.lane IS NOT NULL THEN
+        SELECT * INTO c FROM acemq.consumer WHERE id = d.consumer_id;
+        IF FOUND THEN
+            RETURN c;
+        END IF;
+    END IF;
+    SELECT * INTO c FROM acemq.consumer
     WHERE name = d.consumer
       AND NOT EXISTS (SELECT FROM acemq.former_consumer f WHERE f.consumer ->> 'id' = d.consumer_id::text AND NOT f.has_successor);
     IF NOT FOUND THEN
-        SELECT name, queue, run_as, stream_offset INTO c FROM acemq.consumer WHERE queue = d.queue ORDER BY name LIMIT 1;
+        SELECT * INTO c FROM acemq.consumer WHERE queue = d.queue ORDER BY name LIMIT 1;
     END IF;
     IF NOT FOUND THEN
         RAISE undefined_object USING MESSAGE = format('consumer "%s" of dead letter %s does not exist', d.consumer, d.id),
@@ -62,32 +96,9 @@ BEGIN
             DETAIL = 'All its readers would handle the message again.',
             HINT = 'Call the handler with the row''s payload, and acemq.dead_letter_discard() in the same transaction.';
     END IF;
-    RETURN c.queue;
+    RETURN c;
 END $$;
-COMMENT ON FUNCTION acemq._dead_letter_destination IS 'internal: the queue to which the caller may retry a dead letter';
-
--- The new body goes on the wire as it is, never into the claim-check store.
-CREATE OR REPLACE FUNCTION acemq._dead_letter_corrected(caller name, d acemq.dead_letter, payload jsonb) RETURNS acemq.dead_letter
-    LANGUAGE plpgsql
-AS $$
-BEGIN
-    d.body := convert_to(payload::text, 'UTF8');
-    d.payload := payload;
-    d.claim := NULL;
-    d.claimed_body := NULL;
-    d.properties := acemq._amqp_describe_json(d.properties);
-    IF octet_length(d.body) > acemq._max_body_size() THEN
-        PERFORM acemq._refuse('54000', 'payload', 'is too large', 'Pass a smaller payload, or raise acemq.max_body_size.');
-    ELSIF d.properties IS NULL THEN
-        RAISE program_limit_exceeded USING MESSAGE = 'the headers of the message leave no room to describe a new payload',
-            HINT = 'Send a new message, and remove this one with acemq.dead_letter_discard().';
-    END IF;
-    -- Nothing in the message shows that its payload is not the publisher's, so the log does.
-    RAISE LOG 'acemq: role "%" (session user "%") retries message % of consumer "%" with a new payload',
-        caller, session_user, coalesce(to_json(left(d.message_id, 255)), 'null'), d.consumer;
-    RETURN d;
-END $$;
-COMMENT ON FUNCTION acemq._dead_letter_corrected IS 'internal: a dead letter with another payload';
+COMMENT ON FUNCTION acemq._dead_letter_destination IS 'internal: the consumer to which the caller may retry a dead letter';
 
 CREATE OR REPLACE FUNCTION acemq._retry_properties(d acemq.dead_letter) RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE
@@ -103,6 +114,19 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._retry_properties IS 'internal: the encoded properties with which a dead letter is retried now';
 
+-- `d` has no lane, and has just been deleted.
+CREATE OR REPLACE FUNCTION acemq._retry_through_outbox(c acemq.consumer, d acemq.dead_letter) RETURNS void
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    d.properties := acemq._retry_properties(d);
+    PERFORM acemq._outbox_add_copy(c.queue, d.message_id, d.properties, d.body);
+    IF d.first_body IS NOT NULL THEN
+        PERFORM acemq._keep_first_body(c, d);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._retry_through_outbox IS 'internal: sends a dead letter to the queue of a consumer';
+
 -- One statement may call this for every row of the table.  So nothing here starts a subtransaction or queues a trigger,
 -- and the plans must not depend on how many rows the table had when the session first used it.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_retry(caller acemq._caller, id bigint, payload jsonb) RETURNS boolean
@@ -110,7 +134,7 @@ CREATE OR REPLACE FUNCTION acemq._dead_letter_retry(caller acemq._caller, id big
 AS $$
 DECLARE
     d acemq.dead_letter;
-    queue text;
+    c acemq.consumer;
 BEGIN
     -- Only a warning, so that a statement can retry all other rows.
     IF EXISTS (SELECT FROM acemq.dead_letter r
@@ -127,10 +151,7 @@ BEGIN
     IF d.id IS NULL THEN
         RETURN false;
     END IF;
-    -- A row that holds a key stays with its consumer, and needs another only if that one is gone.
-    IF d.lane IS NULL OR NOT EXISTS (SELECT FROM acemq.consumer c WHERE c.id = d.consumer_id) THEN
-        queue := acemq._dead_letter_destination(caller, d);
-    END IF;
+    c := acemq._dead_letter_destination(caller, d);
     IF payload IS NOT NULL THEN
         -- The consumer drops it as a duplicate, and its key goes on.
         IF d.lane IS NOT NULL AND acemq._has_had_its_turn(d) THEN
@@ -146,7 +167,7 @@ BEGIN
     ELSIF strpos(d.error, acemq._error_text('discarded')) > 0 THEN
         PERFORM acemq._unmark_discarded(acemq._current_key(d));
     END IF;
-    PERFORM acemq._outbox_add_copy(queue, d.message_id, acemq._retry_properties(d), d.body);
+    PERFORM acemq._retry_through_outbox(c, d);
     RETURN true;
 END $$;
 COMMENT ON FUNCTION acemq._dead_letter_retry IS 'internal: dead_letter_retry() on behalf of the caller';
@@ -154,24 +175,29 @@ COMMENT ON FUNCTION acemq._dead_letter_retry IS 'internal: dead_letter_retry() o
 CREATE OR REPLACE FUNCTION acemq.dead_letter_retry(id bigint, payload jsonb = NULL) RETURNS boolean
     LANGUAGE sql RETURN acemq._dead_letter_retry(current_user::acemq._caller, id, payload);
 COMMENT ON FUNCTION acemq.dead_letter_retry IS
-    'tries a row of acemq.dead_letters again, with a corrected payload if one is given, or ends the delay of a row of acemq.held_messages. Returns false if there is no such row';
+    'tries a row of acemq.dead_letters again, with a corrected payload if one is given and fits its schema, or ends the delay of a row of acemq.held_messages. Returns false if there is no such row';
 
 CREATE OR REPLACE FUNCTION acemq._dead_letter_discard(caller acemq._caller, id bigint) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
     d acemq.dead_letter;
-    is_too_late boolean;
 BEGIN
     PERFORM acemq._await_taken_row(id);
     d := acemq._dead_letter_take(caller, id);
-    IF d.lane IS NULL THEN
-        RETURN d.id IS NOT NULL;
+    IF d.id IS NULL THEN
+        RETURN false;
+    ELSIF d.lane IS NOT NULL THEN
+        DELETE FROM acemq.dead_letter r WHERE r.id = d.id;
+        IF acemq._has_had_its_turn(d) THEN
+            RETURN false;
+        END IF;
+        PERFORM acemq._mark_discarded(acemq._current_key(d), d.body);
+        -- It may be the retry of a correction, which has waited for its key.
+        PERFORM acemq._take_first_body(d.consumer, d.consumer_id, d.run_as, d.message_id, d.headers, d.body);
     END IF;
-    is_too_late := acemq._has_had_its_turn(d);
-    DELETE FROM acemq.dead_letter r WHERE r.id = d.id;
-    PERFORM acemq._mark_discarded(acemq._current_key(d), d.body) WHERE NOT is_too_late;
-    RETURN NOT is_too_late;
+    PERFORM acemq._record_row_repair(caller, 'discarded', d);
+    RETURN true;
 END $$;
 COMMENT ON FUNCTION acemq._dead_letter_discard IS 'internal: dead_letter_discard() on behalf of the caller';
 

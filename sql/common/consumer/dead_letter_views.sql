@@ -7,19 +7,36 @@ WITH own_roles AS (
     SELECT rolname FROM pg_catalog.pg_roles
     WHERE pg_catalog.pg_has_role(oid, CASE WHEN pg_catalog.current_setting('server_version_num')::integer >= 160000
                                            THEN 'SET' ELSE 'MEMBER' END))
-SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload,
-       CASE WHEN d.claim IS NOT NULL THEN coalesce(d.claimed_body, d.body)
-            WHEN pg_catalog.substr(d.body, 1, 3) = pg_catalog.decode('ac0100', 'hex') THEN pg_catalog.substr(d.body, 4)
-            ELSE d.body END AS body,
+SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
        d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at,
-       d.consumer_id, d.lane, d.ordering_key, d.received_at, d.due_at
-FROM acemq.dead_letter d
+       d.consumer_id, d.lane, d.ordering_key, d.received_at, d.due_at,
+       d.version, d.content_type, d.routing_key, d.first_payload, d.first_body,
+       d.cause, d.awaits, d.error_group, d.old_error_group
+FROM acemq._described_dead_letter d
 WHERE (SELECT pg_catalog.has_function_privilege('acemq.relay_pause()'::regprocedure, 'EXECUTE')
               OR pg_catalog.has_table_privilege('acemq.dead_letter'::regclass, 'SELECT'))
    OR d.consumer_id IN (SELECT c.id FROM acemq.consumer c WHERE c.run_as IN (TABLE own_roles))
    OR d.consumer_id NOT IN (SELECT c.id FROM acemq.consumer c) AND d.run_as IN (SELECT rolname::text FROM own_roles);
 COMMENT ON VIEW acemq._own_dead_letter IS
     'internal: the rows of acemq.dead_letter that the current role may see';
+
+-- Each branch has an index on its groups.  With coalesce() in their place, counting would read the table.
+CREATE OR REPLACE VIEW acemq._grouped_dead_letter AS
+SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
+       d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at, d.consumer_id,
+       d.lane, d.ordering_key, d.version, d.content_type, d.routing_key, d.first_payload,
+       d.first_body, d.cause, d.awaits, d.error_group
+FROM acemq._own_dead_letter d
+WHERE d.error_group IS NOT NULL AND d.kind IN ('dead_lettered', 'parked')
+UNION ALL
+SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
+       d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at, d.consumer_id,
+       d.lane, d.ordering_key, d.version, d.content_type, d.routing_key, d.first_payload,
+       d.first_body, d.cause, d.awaits, d.old_error_group
+FROM acemq._own_dead_letter d
+WHERE d.error_group IS NULL AND d.kind IN ('dead_lettered', 'parked');
+COMMENT ON VIEW acemq._grouped_dead_letter IS
+    'internal: the dead letters that the current role may see, each with a group';
 
 CREATE OR REPLACE VIEW acemq.dead_letters WITH (security_barrier) AS
 SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
@@ -28,9 +45,10 @@ SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type
        CASE WHEN d.lane IS NOT NULL THEN (
            SELECT pg_catalog.count(*) FROM acemq.dead_letter behind
            WHERE behind.consumer_id = d.consumer_id AND behind.lane = d.lane AND behind.id > d.id)
-       END AS held
-FROM acemq._own_dead_letter d
-WHERE d.kind <> 'held';
+       END AS held,
+       d.version, d.content_type, d.routing_key, d.first_payload, d.first_body,
+       d.cause, d.awaits IS NOT NULL AS awaits_release, d.error_group
+FROM acemq._grouped_dead_letter d;
 
 COMMENT ON VIEW acemq.dead_letters IS
     'the dead-lettered and parked messages of consumers with "dead_letters": "table". An operator sees all, another role those of its consumers';
@@ -51,10 +69,23 @@ COMMENT ON COLUMN acemq.dead_letters.error_context IS 'the functions in which th
 COMMENT ON COLUMN acemq.dead_letters.failed_at IS 'when the consumer gave up';
 COMMENT ON COLUMN acemq.dead_letters.ordering_key IS 'the ordered_by value that it holds; null if it holds no key';
 COMMENT ON COLUMN acemq.dead_letters.held IS 'how many messages wait behind it; null if it holds no key';
+COMMENT ON COLUMN acemq.dead_letters.version IS 'as in acemq.message';
+COMMENT ON COLUMN acemq.dead_letters.content_type IS 'as in acemq.message';
+COMMENT ON COLUMN acemq.dead_letters.routing_key IS 'the one under which it was first published';
+COMMENT ON COLUMN acemq.dead_letters.first_payload IS 'first_body as JSON; null if that is no JSON';
+COMMENT ON COLUMN acemq.dead_letters.first_body IS
+    'the body before any correction, which dead_letter_restore() puts back; null if none is kept';
+COMMENT ON COLUMN acemq.dead_letters.cause IS
+    'why its last attempt failed, as one word; null if a release before 4.0.0 stored it';
+COMMENT ON COLUMN acemq.dead_letters.awaits_release IS
+    'whether it only waits for a release of its consumer that can read it';
+COMMENT ON COLUMN acemq.dead_letters.error_group IS
+    'a short text that is equal for dead letters with the same kind of error';
 
 CREATE OR REPLACE VIEW acemq.held_messages WITH (security_barrier) AS
 SELECT d.id, d.consumer, d.queue, d.ordering_key, d.message_id, d.correlation_id, d.type, d.payload,
-       d.body, d.headers, d.attempts, d.error, d.error_code, d.received_at, d.due_at
+       d.body, d.headers, d.attempts, d.error, d.error_code, d.received_at, d.due_at,
+       d.version, d.content_type, d.routing_key, d.first_payload, d.first_body
 FROM acemq._own_dead_letter d
 WHERE d.kind = 'held';
 
@@ -76,3 +107,8 @@ COMMENT ON COLUMN acemq.held_messages.error IS 'why it has last failed or was po
 COMMENT ON COLUMN acemq.held_messages.error_code IS 'the SQLSTATE, if its last attempt raised an error';
 COMMENT ON COLUMN acemq.held_messages.received_at IS 'when the broker delivered it';
 COMMENT ON COLUMN acemq.held_messages.due_at IS 'when its retry or postponement is due; null if it waits only for its turn';
+COMMENT ON COLUMN acemq.held_messages.version IS 'as in acemq.dead_letters';
+COMMENT ON COLUMN acemq.held_messages.content_type IS 'as in acemq.dead_letters';
+COMMENT ON COLUMN acemq.held_messages.routing_key IS 'as in acemq.dead_letters';
+COMMENT ON COLUMN acemq.held_messages.first_payload IS 'as in acemq.dead_letters';
+COMMENT ON COLUMN acemq.held_messages.first_body IS 'as in acemq.dead_letters';

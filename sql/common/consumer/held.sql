@@ -77,12 +77,12 @@ BEGIN
             consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, attempts,
             error, error_code, key, claim, headers, payload, properties, body, lane, lane_rule,
             ordering_key, due_at, received_at, expires_at, exchange, routing_key, key_scope,
-            key_selector)
+            key_selector, payload_version, first_routing_key)
         SELECT c.id, c.name, c.run_as, coalesce(queue, c.queue), 'held', message_id, correlation_id,
                type, coalesce(attempts, 0), error, error_code, key, acemq._claim_of_body(body),
                coalesce(headers, '{}'), payload, properties, body, lane, coalesce(lane_rule, 0),
                ordering_key, due_at, coalesce(received_at, now()), expires_at, exchange, routing_key,
-               c.idempotency_scope, c.idempotency_key
+               c.idempotency_scope, c.idempotency_key, payload_version, first_routing_key
         FROM wanted ORDER BY ordinality
         RETURNING true)
     SELECT (SELECT count(*) FROM added) = (SELECT count(*) FROM wanted) INTO is_complete;

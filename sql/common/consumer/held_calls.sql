@@ -145,7 +145,10 @@ BEGIN
     SET kind = 'held', due_at = NULL, attempts = d.attempts, received_at = d.received_at,
         expires_at = d.expires_at, exchange = d.exchange, routing_key = d.routing_key,
         properties = d.properties, body = d.body, payload = d.payload, claim = d.claim,
-        claimed_body = d.claimed_body
+        claimed_body = d.claimed_body, awaits = NULL, corrected_at = d.corrected_at,
+        first_properties = d.first_properties, first_body = d.first_body,
+        first_payload = d.first_payload, key = d.key, key_scope = d.key_scope,
+        key_selector = d.key_selector
     WHERE r.id = d.id;
 END $$;
 COMMENT ON FUNCTION acemq._retry_in_place IS

@@ -28,7 +28,8 @@ AS $$
                           SELECT FROM acemq.dead_letter
                           WHERE CASE WHEN (kind = 'dead_lettered' AND acemq._is_refusal(error_code))
                                           IS NOT TRUE THEN consumer END = name
-                            AND kind <> 'held' AND NOT acemq._is_expired_step(error, headers)
+                            AND kind IN ('dead_lettered', 'parked')
+                            AND NOT acemq._is_expired_step(error, headers)
                           LIMIT 1000) faults)
                 ELSE (SELECT count(*) FROM (
                           SELECT FROM acemq.dead_letter

@@ -189,6 +189,8 @@ BEGIN
     d.message_id := m.id;
     d.correlation_id := m.correlation_id;
     d.type := m.type;
+    d.payload_version := m.version;
+    d.first_routing_key := m.routing_key;
     d.headers := m.headers;
     d.payload := m.payload;
     d.properties := acemq._test_copy_properties(row_id, m.attempt);

@@ -26,6 +26,62 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._amqp_headers_start IS 'internal: the position of the headers in encoded properties';
 
+-- The planner inlines this.
+CREATE OR REPLACE FUNCTION acemq._amqp_value_size(entries bytea, value_at integer, kind integer)
+    RETURNS bigint LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT CASE WHEN kind NOT BETWEEN 1 AND 127 THEN NULL
+                WHEN strpos('SxFA', chr(kind)) > 0 AND value_at + 4 <= octet_length(entries)
+                THEN 4 + acemq._amqp_length(entries, value_at)
+                ELSE ('{0, 1,1,1, 2,2, 4,4,4, 5, 8,8,8,8}'::integer[])[strpos('VtbBsuIifDlLdT', chr(kind))]
+           END
+$$;
+COMMENT ON FUNCTION acemq._amqp_value_size IS
+    'internal: the length of an encoded value of a table; null if its kind is unknown';
+
+CREATE OR REPLACE FUNCTION acemq._amqp_header_entry(properties bytea, name text) RETURNS bytea
+    LANGUAGE plpgsql IMMUTABLE
+AS $$
+DECLARE
+    start constant integer := acemq._amqp_headers_start(properties);
+    entries bytea := '';
+    at integer := 0;
+    value_at integer;
+    next_at bigint;
+BEGIN
+    IF get_byte(properties, 0) & 32 <> 0 THEN
+        entries := substr(properties, start + 5, acemq._amqp_length(properties, start)::integer);
+    END IF;
+    WHILE at < octet_length(entries) LOOP
+        value_at := at + get_byte(entries, at) + 2;
+        EXIT WHEN value_at > octet_length(entries);
+        next_at := value_at + acemq._amqp_value_size(entries, value_at, get_byte(entries, value_at - 1));
+        EXIT WHEN next_at IS NULL OR next_at > octet_length(entries);
+        IF encode(substr(entries, at + 2, value_at - at - 2), 'escape') = name THEN
+            RETURN substr(entries, at + 1, (next_at - at)::integer);
+        END IF;
+        at := next_at;
+    END LOOP;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION acemq._amqp_header_entry IS
+    'internal: one header of encoded properties, with its ASCII name and its kind; null if it is missing';
+
+CREATE OR REPLACE FUNCTION acemq._amqp_header_text(properties bytea, name text) RETURNS text
+    LANGUAGE plpgsql IMMUTABLE
+AS $$
+DECLARE
+    entry constant bytea := acemq._amqp_header_entry(properties, name);
+    kind constant text := chr(get_byte(entry, length(name) + 1));
+    value constant bytea := substr(entry, length(name) + 3);
+BEGIN
+    RETURN CASE WHEN strpos('Sx', kind) > 0 THEN encode(substr(value, 5), 'escape')
+                WHEN strpos('bBsuIilL', kind) > 0
+                THEN ('x' || lpad(encode(value, 'hex'), 16, '0'))::bit(64)::bigint::text END;
+END $$;
+COMMENT ON FUNCTION acemq._amqp_header_text IS
+    'internal: a header that is a string, with escapes for what is not ASCII, or a positive integer';
+
 -- Entries from a malformed one on are kept as they are.
 CREATE OR REPLACE FUNCTION acemq._amqp_without_headers(entries bytea, removed text[]) RETURNS bytea
     LANGUAGE plpgsql IMMUTABLE
@@ -42,10 +98,7 @@ BEGIN
         value_at := at + get_byte(entries, at) + 2;
         EXIT WHEN value_at > octet_length(entries);
         kind := get_byte(entries, value_at - 1);
-        next_at := value_at + CASE WHEN kind NOT BETWEEN 1 AND 127 THEN NULL
-                                   WHEN strpos('SxFA', chr(kind)) > 0 AND value_at + 4 <= octet_length(entries)
-                                   THEN 4 + acemq._amqp_length(entries, value_at)
-                                   ELSE ('{0, 1,1,1, 2,2, 4,4,4, 5, 8,8,8,8}'::integer[])[strpos('VtbBsuIifDlLdT', chr(kind))] END;
+        next_at := value_at + acemq._amqp_value_size(entries, value_at, kind);
         EXIT WHEN next_at IS NULL OR next_at > octet_length(entries);
         IF encode(substr(entries, at + 2, value_at - at - 2), 'escape') = ANY (removed) THEN
             kept := kept || substr(entries, kept_until + 1, at - kept_until);
@@ -98,3 +151,21 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._amqp_describe_json IS
     'internal: encoded properties for a new body of plain JSON in UTF-8; null if they exceed a frame';
+
+-- The reverse of _amqp_describe_json().  All else, such as the headers of retries, stays as it is.
+CREATE OR REPLACE FUNCTION acemq._amqp_describe_like(properties bytea, model bytea) RETURNS bytea
+    LANGUAGE plpgsql IMMUTABLE
+AS $$
+DECLARE
+    flags constant integer := (get_byte(properties, 0) & 63) | (get_byte(model, 0) & 192);
+BEGIN
+    RETURN acemq._amqp_edit_headers(
+        set_byte(substr(properties, 1, 2), 0, flags)
+        || substr(model, 3, acemq._amqp_headers_start(model) - 2)
+        || substr(properties, acemq._amqp_headers_start(properties) + 1),
+        '{compression, x-acemq-claim}',
+        coalesce(acemq._amqp_header_entry(model, 'compression'), '')
+        || coalesce(acemq._amqp_header_entry(model, 'x-acemq-claim'), ''));
+END $$;
+COMMENT ON FUNCTION acemq._amqp_describe_like IS
+    'internal: encoded properties for the body that other ones describe; null if they exceed a frame';
