@@ -15,7 +15,7 @@ FROM ${POSTGRES_IMAGE} AS build
 ARG PG_MAJOR
 RUN apt-get update \
     && apt-get install -y --no-install-recommends gcc make libc6-dev postgresql-server-dev-${PG_MAJOR} \
-        libcurl4-openssl-dev libpq-dev librabbitmq-dev libssl-dev zlib1g-dev \
+        libcurl4-openssl-dev libmicrohttpd-dev libpq-dev librabbitmq-dev libssl-dev zlib1g-dev \
     && rm -rf /var/lib/apt/lists/*
 COPY . /src
 RUN cd /src \
@@ -27,7 +27,7 @@ RUN cd /src \
 
 FROM ${DEBIAN_IMAGE} AS relay
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates libcurl4 libpq5 librabbitmq4 \
+    && apt-get install -y --no-install-recommends ca-certificates libcurl4 libmicrohttpd12 libpq5 librabbitmq4 \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 10001 --create-home acemq
 COPY --from=build /out/relay/acemq-relay /usr/local/bin/

@@ -6,7 +6,7 @@
 # What building, the broker and a client of it take, besides PostgreSQL.
 # shellcheck disable=SC2034
 base_packages=(gcc make libc6-dev libpq-dev librabbitmq-dev libssl-dev zlib1g-dev libcurl4-openssl-dev
-	rabbitmq-server python3 python3-pika python3-psycopg2)
+	libmicrohttpd-dev rabbitmq-server python3 python3-pika python3-psycopg2)
 
 # ccache, where it is installed, makes a second run quicker.  Each run builds in another directory.
 # In depend mode, which needs -MD, a cache miss does not run the preprocessor twice.

@@ -124,7 +124,10 @@ def test_call_of_a_host_without_an_interface(tree):
     ("dev/planted.py", "import os\n", "F401"),
     ("dev/planted.py", "def f(x):\n    return x\n", "no-untyped-def"),
     ("dev/planted", "#!/bin/sh\nls $1\n", "SC2086"),
-], ids=["clang-tidy", "flake8", "mypy", "shellcheck"])
+    ("managed/console/web/planted.js", "export const same = 1 == 1;\n", "eqeqeq"),
+    ("managed/console/web/planted.js", "/** @type {number} */\nexport const count = \"1\";\n", "TS2322"),
+], ids=["clang-tidy", "flake8", "mypy", "shellcheck", "eslint", "tsc"])
 def test_new_files_are_linted(tree, name, text, complaint):
+    (tree / "test").symlink_to(TOP / "test")
     (tree / name).write_text(text)
     assert complaint in complaints(tree, "dev/lint", name)

@@ -1,0 +1,114 @@
+// Retrying or discarding a whole group of dead letters.
+//
+// A group can grow while its question is open.  So it is counted first, and the calls leave alone what has failed
+// since.  Each call takes a thousand, oldest first, so that no transaction is long.
+
+import { confirm, toast, writeButton } from "./actions.js";
+import { Call, Failure, Reader } from "./api.js";
+import { element, fill, h } from "./dom.js";
+import { refreshAll } from "./live.js";
+import { number, plural } from "./text.js";
+import { button, failure, openDialog } from "./widgets.js";
+
+/**
+ * @import { Database } from "./api.js"
+ * @typedef {{ statement: "retry_group" | "discard_group", verb: string, past: string, text: string }} Bulk
+ */
+
+/** @type {Bulk} */
+const RETRY = {
+  statement: "retry_group",
+  verb: "Retry",
+  past: "Retried",
+  text:
+    "One that holds a key runs in its place. Any other joins the end of its queue, " +
+    "so it can overwrite the work of newer messages.",
+};
+/** @type {Bulk} */
+const DISCARD = {
+  statement: "discard_group",
+  verb: "Discard",
+  past: "Discarded",
+  text: "They are deleted for good. The messages that wait behind them go on without them.",
+};
+
+/**
+ * @param {Database} db
+ * @param {Bulk} bulk
+ * @param {Rows["groups"]} group
+ * @param {string} after  The id that the last call has reached.
+ */
+function nextCall(db, bulk, group, after) {
+  return new Call(db, bulk.statement, group.error_group, after, group.last_id, group.last_failed_at);
+}
+
+/**
+ * Makes the calls, and shows their progress in a dialog.  Closing that stops them.
+ * @param {Database} db
+ * @param {Bulk} bulk
+ * @param {Rows["groups"]} group
+ */
+async function run(db, bulk, group) {
+  const total = Number(group.letters);
+  const bar = element("progress", { max: total, value: 0, ariaLabel: "Progress" });
+  const report = () => `${bulk.past} ${number(bar.value)} of ${number(total)}.`;
+  const count = h("p", report());
+  const stop = button("Stop", () => dialog.close());
+  const dialog = openDialog(`${bulk.verb} the dead letters of ${group.consumer}`, bar, count, h("footer", stop));
+  /** @type {string | null} */
+  let after = "0";
+  let warning = "";
+  try {
+    while (dialog.open && after !== null && BigInt(after) < BigInt(group.last_id)) {
+      /** @type {{ rows: Rows[Bulk["statement"]][], warning: string }} */
+      const answer = await nextCall(db, bulk, group, after).run();
+      after = answer.rows[0]?.reached ?? null;
+      bar.value += Number(answer.rows[0]?.done);
+      warning ||= answer.warning;
+      fill(count, report());
+    }
+    const shortfall = dialog.open ? "The others have changed since they were counted." : "You have stopped it.";
+    const isShort = bar.value < total;
+    toast([report(), isShort && h("p", warning || shortfall)], isShort);
+  } catch (error) {
+    toast([report(), failure(Failure.of(error))], true);
+  }
+  dialog.close();
+  refreshAll();
+}
+
+/**
+ * @param {Database} db
+ * @param {Bulk} bulk
+ * @param {string} errorGroup
+ */
+async function askAndRun(db, bulk, errorGroup) {
+  toast("Counting…");
+  const [group] = await new Reader(db).rows("groups", errorGroup, "0");
+  if (!group) {
+    toast("That group is empty now.");
+    refreshAll();
+    return;
+  }
+  toast(null);
+  const isConfirmed = await confirm({
+    verb: bulk.verb,
+    title: `${bulk.verb} ${plural(group.letters, "dead letter")} of ${group.consumer}?`,
+    text: [h("code.quote", group.error), bulk.text, " The call is repeated for each thousand, oldest first."],
+    call: nextCall(db, bulk, group, "0"),
+    destroys: bulk === DISCARD,
+  });
+  if (isConfirmed) await run(db, bulk, group);
+}
+
+/**
+ * @param {Database} db
+ * @param {Rows["groups"]} group
+ */
+export function groupButtons(db, { error_group, error, consumer, awaits_release }) {
+  if (awaits_release) return [];
+  return [DISCARD, RETRY].map((bulk) => {
+    const start = () => askAndRun(db, bulk, error_group).catch((error) => toast(failure(Failure.of(error)), true));
+    return writeButton(bulk.verb, start, { about: `${error} (${consumer})` });
+  });
+}
