@@ -50,7 +50,7 @@ MAY_SCAN = [
     (" _outdated_runs ", "saga_run_open"),
     (" _dead_letter_metrics ", "dead_letter.*"),
     (" _held_metrics ", "dead_letter_lane.*"),
-    (" _schema_definitions ", "schema_registry.*"),
+    (" _schema_(definitions|imports) ", "schema_registry.*"),
     ("^deploy.* UPDATE acemq.dead_letter ", "dead_letter_consumer"),
     # A change of scope compares the first 10,000 keys of each of two indexes.
     ("^consumer_scope .*_lacks_keys ", "idempotency_(pkey|expiry)"),
@@ -81,7 +81,7 @@ LOOK_BETWEEN_RANGES = "unnest(acemq._bookmarked_ids(NULL) - ids)"
 
 # Public functions and views that are left out.
 NOT_CALLED = [
-    "outbox_retired|outbox_sent|dead_letters|held_messages|installation",  # plain views, so the user's query decides
+    "outbox_retired|outbox_sent|dead_letters|held_messages|checks|installation",  # plain views, so the user's query decides
     "request|request_bytes|queue_info|peek|replay|resend|discard",  # they read the broker's queues
     "encrypt|decrypt|worker_restart|consumer_seek",  # they use none of the tables
     "test_.*",  # they work on the whole outbox of a test database
