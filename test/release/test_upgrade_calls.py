@@ -85,6 +85,7 @@ acemq.schema_validate('checked', '[]', 1) -> 22023
 acemq.schema_validate('json', '1') -> 22023
 (acemq.schema_correct('json', 1, 'true')).schema_version -> 1
 acemq.schema_validate('json', '1') ->
+acemq.schema_stop_check('checked') -> false
 acemq.claim_check_get(acemq.claim_check_put('\x01')) -> \x01
 acemq.claim_check_decode(acemq.claim_check_encode('\x02', 0)) -> \x02
 acemq.claim_check_delete(acemq.claim_check_key(acemq.claim_check_encode('\x03', 0))) -> true

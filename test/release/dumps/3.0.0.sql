@@ -257,120 +257,130 @@ CREATE VIEW public.waiting AS
    FROM acemq.outbox_pending;
 ALTER TABLE public.waiting OWNER TO postgres;
 COPY acemq.claim_check (key, payload, created_at) FROM stdin;
-299bcb56-7f56-4aa2-8a90-ab94f679e94a	\\x01020304	2027-01-09 15:19:46.529159+00
+6310eafd-b5c9-4709-9e05-96b5ea5a4fd4	\\x01020304	2027-01-09 15:31:22.837004+00
 \.
 COPY acemq.consumer (name, id, queue, handler, takes_message, run_as, paused, concurrency, prefetch, max_attempts, retry_delay, retry_backoff, retry_delay_max, give_up_after, timeout, idempotency_key, idempotency_scope, ordered_by, log, mode, pipeline, slip_form, stream_offset, on_error, takes_body, batch_size, deploy, moving_from, dead_letters, stop_after, stopped, skips, drain_failures, shared_calls) FROM stdin;
-state:depots:depot:1	56f3045a-cba3-44da-acb0-3b227b37e6be	acemq.state.depots:depot:1.6b425009a5ab6283-16394	acemq._state_handle	t	postgres	f	1	1000	10	00:00:01	2	00:05:00	\N	00:05:00	none	state:depots:depot:1	\N	f	handle	\N	\N	\N	\N	f	250	\N	\N	table	1	\N	\N	\N	\N
-audit	e73b6192-7bba-445a-adc2-b06871c8fc32	audit	public.take_back	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	audit	routing_key	f	handle	\N	\N	\N	hold	f	\N	\N	\N	table	1	\N	\N	\N	\N
-returns	b56e1dfd-2b7c-48e8-b935-dcac181b9420	returns_v2	public.take_back	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	returns	\N	f	handle	\N	\N	\N	\N	f	\N	returns	{returns_v1}	table	1	\N	\N	\N	\N
-billing	6ab85458-ec47-44c3-a4c5-4fc33a83f3df	billing	public.note	t	had_consumer	f	1	100	3	00:01:00	2	00:05:00	\N	00:00:30	id	billing	\N	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-ledger	708403fd-9ea0-4aae-adb7-6b7f947af531	ledger	public.note	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	ledger	\N	f	handle	\N	\N	first	stop	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-payments	af308779-7610-4f33-8f0a-0aa7b504370c	payments	public.pay	f	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	payments	\N	f	serve	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-saga:refund	77a94158-f2ad-468f-a8d0-3d30a0565740	acemq.saga.refund.6b425009a5ab6283-16394	acemq._saga_handle	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:refund	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
-saga:checkout	1603d69d-8fcb-4162-9bc9-4ec4b8ff9431	acemq.saga.checkout.6b425009a5ab6283-16394	acemq._saga_handle	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:checkout	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+state:depots:depot:1	451256c6-e2a6-4ba2-9865-6c8eeaed5b2b	acemq.state.depots:depot:1.6b4252c51cb2c7c3-16394	acemq._state_handle	t	postgres	f	1	1000	10	00:00:01	2	00:05:00	\N	00:05:00	none	state:depots:depot:1	\N	f	handle	\N	\N	\N	\N	f	250	\N	\N	table	1	\N	\N	\N	\N
+audit	2c39576b-83ba-42dd-b935-baa88e6d106c	audit	public.take_back	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	audit	routing_key	f	handle	\N	\N	\N	hold	f	\N	\N	\N	table	1	\N	\N	\N	\N
+returns	3c5f9804-1407-4158-9441-15781d169b27	returns_v2	public.take_back	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	returns	\N	f	handle	\N	\N	\N	\N	f	\N	returns	{returns_v1}	table	1	\N	\N	\N	\N
+billing	41e0f378-c055-4bb7-9587-9595e1b2e9da	billing	public.note	t	had_consumer	f	1	100	3	00:01:00	2	00:05:00	\N	00:00:30	id	billing	\N	f	handle	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+ledger	ec3dd6ad-e6a8-4c18-97ae-f2176818f139	ledger	public.note	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	ledger	\N	f	handle	\N	\N	first	stop	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+payments	9f5eeff1-4300-46e8-b788-fec89e48a19a	payments	public.pay	f	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	payments	\N	f	serve	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+saga:refund	53bf4ac1-c09d-4aac-a4cb-394b23d95e69	acemq.saga.refund.6b4252c51cb2c7c3-16394	acemq._saga_handle	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:refund	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+saga:checkout	8078cd33-edf2-4521-8cf6-b3f856600827	acemq.saga.checkout.6b4252c51cb2c7c3-16394	acemq._saga_handle	t	had_consumer	t	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	none	saga:checkout	\N	f	saga	\N	\N	\N	\N	f	\N	\N	\N	queue	1	\N	\N	\N	\N
+weighing	2e7e2753-a027-4841-8176-899ec7c9056a	weighing	public.take_back	t	had_consumer	f	1	100	1	00:00:01	2	00:05:00	\N	00:00:30	id	weighing	\N	f	handle	\N	\N	\N	\N	f	\N	weighing	\N	queue	1	\N	\N	\N	\N
 \.
 COPY acemq.consumer_position (consumer, epoch, handled, fingerprint, start, error, failed_message_id) FROM stdin;
-708403fd-9ea0-4aae-adb7-6b7f947af531	792	1	742175192461937910	0	\N	\N
+ec3dd6ad-e6a8-4c18-97ae-f2176818f139	793	1	-6039678330854372106	0	\N	\N
 \.
 COPY acemq.dead_letter (id, failed_at, attempts, consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, error, error_code, error_context, key, claim, headers, payload, properties, body, claimed_body, lane, lane_rule, ordering_key, due_at, received_at, expires_at, exchange, routing_key, taken_until, key_scope, key_selector) FROM stdin;
-1	2027-01-09 15:19:44.134241+00	1	b56e1dfd-2b7c-48e8-b935-dcac181b9420	returns	had_consumer	returns_v1	dead_lettered	damaged	order-1	returns_v1	exhausted 1 attempt: cannot be taken back	P0001	take_back line 4	returns:damaged	\N	{}	"damaged"	\\xb480106170706c69636174696f6e2f6a736f6e0000013f0f782d6163656d712d617474656d70744900000001136163656d712d7265706c617965642d66726f6d53000000126163656d712e646561645f6c657474657273126163656d712d7265706c61792d636f756e7449000000010a782d6163656d712d6964530000000764616d616765640c782d6163656d712d74797065530000000a72657475726e735f76310f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000076f726465722d3112782d6163656d712d66697273742d7365656e6c000001a2fb08bcb90e782d6163656d712d6f726967696e530000000473686f7019782d6163656d712d6f726967696e616c2d65786368616e676553000000001c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000a72657475726e735f763102076f726465722d310764616d61676564	\\x2264616d6167656422	\N	\N	0	\N	\N	\N	\N	\N	\N	\N	returns	id
+1	2027-01-09 15:31:20.382134+00	1	3c5f9804-1407-4158-9441-15781d169b27	returns	had_consumer	returns_v1	dead_lettered	damaged	order-1	returns_v1	exhausted 1 attempt: cannot be taken back	P0001	take_back line 4	returns:damaged	\N	{}	"damaged"	\\xb480106170706c69636174696f6e2f6a736f6e0000013f0f782d6163656d712d617474656d70744900000001136163656d712d7265706c617965642d66726f6d53000000126163656d712e646561645f6c657474657273126163656d712d7265706c61792d636f756e7449000000010a782d6163656d712d6964530000000764616d616765640c782d6163656d712d74797065530000000a72657475726e735f76310f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000076f726465722d3112782d6163656d712d66697273742d7365656e6c000001a2fb135cff0e782d6163656d712d6f726967696e530000000473686f7019782d6163656d712d6f726967696e616c2d65786368616e676553000000001c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000a72657475726e735f763102076f726465722d310764616d61676564	\\x2264616d6167656422	\N	\N	0	\N	\N	\N	\N	\N	\N	\N	returns	id
 \.
 COPY acemq.declaration (kind, name, definition, revision, changed_in, deploy) FROM stdin;
-queue	audit	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "audit.dlq"}, "dead_letter": true}	35056f79-73c3-4a3e-9db1-3ce1a8cb9e6a	741	queues
-queue	returns_v1	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v1.dlq"}, "dead_letter": true}	26969a26-480e-43ae-9ca1-331f4e8abfba	741	queues
-queue	returns_v2	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v2.dlq"}, "dead_letter": true}	bdf00d07-2569-484b-91d6-1934a7e43242	741	queues
-queue	archive	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	8808089e-0493-4bdd-a346-331503823724	746	shared queue
-queue	acemq.state.depots:depot:1.6b425009a5ab6283-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.state.depots:depot:1.6b425009a5ab6283-16394.dlq"}, "dead_letter": true}	aa08aa6c-420e-4e38-b70c-799f1d37d3fe	754	\N
-exchange	invoices	{"type": "topic", "arguments": {}, "unroutable": "drop"}	6fe9b45a-ce2e-43aa-b6c3-058b7888b180	789	\N
-queue	billing	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "billing.dlq"}, "dead_letter": true}	f2b665b4-bb81-4740-b9cf-9c77f32d4715	789	\N
-binding	invoices -> billing (invoice.*)	{"bound": true, "queue": "billing", "exchange": "invoices", "arguments": {}, "routing_key": "invoice.*"}	87b6ba10-0cd8-4593-a33b-15c5a26997c4	789	\N
-queue	payments	{"type": "classic", "arguments": {"x-queue-type": "classic", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "payments.dlq"}, "dead_letter": true}	0e1f7ce3-ef13-407f-9859-87f5611089ad	789	\N
-queue	ledger	{"type": "stream", "arguments": {"x-max-age": "30D", "x-queue-type": "stream"}}	45ba3f60-e47e-4bc5-ab56-fb7e5df55dbb	789	\N
-queue	acemq.saga.checkout.6b425009a5ab6283-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.checkout.6b425009a5ab6283-16394.dlq"}, "dead_letter": true}	32ab08f2-88b0-425c-bb3f-edfdd0f21e11	794	\N
-queue	acemq.saga.refund.6b425009a5ab6283-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.refund.6b425009a5ab6283-16394.dlq"}, "dead_letter": true}	1637b787-fed4-4879-bb97-cf2c72382c8d	813	\N
-exchange	archive	{"type": "topic", "arguments": {}, "unroutable": "retry"}	54a3f8af-f85a-485f-9808-1d19cadbf07a	826	\N
-binding	invoices => archive (#)	{"bound": true, "exchange": "invoices", "arguments": {}, "destination": "archive", "routing_key": "#"}	9b0254a0-5cfd-405a-b7b8-482f742d64db	826	\N
+queue	audit	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "audit.dlq"}, "dead_letter": true}	16a2fd9a-bdc5-4221-8cbe-113925fcdb0f	741	queues
+queue	returns_v1	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v1.dlq"}, "dead_letter": true}	27b12b63-2ba3-414f-b6f6-852aef8e24e2	741	queues
+queue	returns_v2	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "returns_v2.dlq"}, "dead_letter": true}	ef87f26f-8103-4fc0-9704-9c6bbd15ac61	741	queues
+queue	archive	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	3349af1b-df7e-421d-8e29-76c36c333286	746	shared queue
+queue	acemq.state.depots:depot:1.6b4252c51cb2c7c3-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.state.depots:depot:1.6b4252c51cb2c7c3-16394.dlq"}, "dead_letter": true}	d146cd36-ed5a-474a-bca8-f3ae1f9687cc	753	\N
+exchange	invoices	{"type": "topic", "arguments": {}, "unroutable": "drop"}	0006ba5e-868d-427b-9155-90a9d69995ba	790	\N
+queue	billing	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "billing.dlq"}, "dead_letter": true}	7634a082-97b1-4b2e-8fd2-c34eb7b1d345	790	\N
+binding	invoices -> billing (invoice.*)	{"bound": true, "queue": "billing", "exchange": "invoices", "arguments": {}, "routing_key": "invoice.*"}	5501209f-04cb-47c9-8401-3405cc0d6805	790	\N
+queue	payments	{"type": "classic", "arguments": {"x-queue-type": "classic", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "payments.dlq"}, "dead_letter": true}	3becb68f-1e7f-4594-ac36-9ed1b516be96	790	\N
+queue	ledger	{"type": "stream", "arguments": {"x-max-age": "30D", "x-queue-type": "stream"}}	79ee4caa-c159-4e77-8048-00f185744a5d	790	\N
+queue	acemq.saga.checkout.6b4252c51cb2c7c3-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.checkout.6b4252c51cb2c7c3-16394.dlq"}, "dead_letter": true}	ee31702f-9bcc-47ca-97cd-0c8baa448edb	795	\N
+queue	acemq.saga.refund.6b4252c51cb2c7c3-16394	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1000000, "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "acemq.saga.refund.6b4252c51cb2c7c3-16394.dlq"}, "dead_letter": true}	0e2de5e1-3868-4b44-9af3-5f8637ad218d	813	\N
+exchange	archive	{"type": "topic", "arguments": {}, "unroutable": "retry"}	126529fe-3055-4f49-9503-e977ff03eeb5	826	\N
+binding	invoices => archive (#)	{"bound": true, "exchange": "invoices", "arguments": {}, "destination": "archive", "routing_key": "#"}	91a3d612-1ce2-4cbe-b524-26c058129db5	826	\N
+binding	scales -> weighing (weighed)	{"bound": true, "queue": "weighing", "exchange": "scales", "arguments": {}, "routing_key": "weighed"}	f80dd967-a054-4d3e-b617-e378d0f5fa53	854	weighing
+exchange	scales	{"type": "topic", "arguments": {}, "unroutable": "retry"}	5a88fd45-3712-4e06-aefa-620dce3d0c72	854	weighing
+queue	weighing	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "weighing.dlq"}, "dead_letter": true}	fdcd0d85-051d-42bd-b1e4-a53f392a30d6	854	weighing
+binding	scales -> weighing (weighed.v2)	{"bound": true, "queue": "weighing", "exchange": "scales", "arguments": {}, "routing_key": "weighed.v2"}	7d3bca3a-0d6d-4aa8-82c0-def32204b4c4	856	weighing
 \.
 COPY acemq.deploy_claim (kind, name, deploy, definition, taken_at, has_lapsed) FROM stdin;
-queue	archive	archive queue	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	2027-01-09 15:19:43.525395+00	f
+queue	archive	archive queue	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "archive.dlq"}, "dead_letter": true}	2027-01-09 15:31:19.918607+00	f
 \.
 COPY acemq.deploy_schema (subject, deploy, version, is_named, checked_up_to) FROM stdin;
 parcel.weighed	schemas	1	t	\N
+weighed.v2	weighing	1	f	\N
 \.
 COPY acemq.deploy_version (name, version, kept_sagas) FROM stdin;
 queues	2	{}
 \.
 COPY acemq.former_consumer (id, removed_at, has_successor, name, run_as, consumer, stream_state, saga_name, saga_versions) FROM stdin;
-744ed28c-cf32-4e64-9abd-350d1d252aa9	2027-01-09 15:19:44.368555+00	f	archive	had_consumer	{"id": "cf8da481-0915-4c2c-9989-5c56e4a8c166", "log": false, "mode": "handle", "name": "archive", "queue": "archive", "skips": null, "deploy": "archive", "paused": true, "run_as": "had_consumer", "handler": "public.take_back", "stopped": null, "timeout": "00:00:30", "on_error": null, "pipeline": null, "prefetch": 100, "slip_form": null, "batch_size": null, "ordered_by": null, "stop_after": 1, "takes_body": false, "concurrency": 1, "moving_from": null, "retry_delay": "00:00:01", "dead_letters": "queue", "max_attempts": 1, "shared_calls": null, "give_up_after": null, "retry_backoff": 2, "stream_offset": null, "takes_message": true, "drain_failures": null, "idempotency_key": "id", "retry_delay_max": "00:05:00", "idempotency_scope": "archive"}	\N	\N	\N
+9e4301d4-1d78-48cc-b407-cca3674cbc2a	2027-01-09 15:31:20.498176+00	f	archive	had_consumer	{"id": "5fed1469-80dd-45f3-9134-e7807fd1f0d7", "log": false, "mode": "handle", "name": "archive", "queue": "archive", "skips": null, "deploy": "archive", "paused": true, "run_as": "had_consumer", "handler": "public.take_back", "stopped": null, "timeout": "00:00:30", "on_error": null, "pipeline": null, "prefetch": 100, "slip_form": null, "batch_size": null, "ordered_by": null, "stop_after": 1, "takes_body": false, "concurrency": 1, "moving_from": null, "retry_delay": "00:00:01", "dead_letters": "queue", "max_attempts": 1, "shared_calls": null, "give_up_after": null, "retry_backoff": 2, "stream_offset": null, "takes_message": true, "drain_failures": null, "idempotency_key": "id", "retry_delay_max": "00:05:00", "idempotency_scope": "archive"}	\N	\N	\N
 \.
 COPY acemq.former_queue (name, definition, since, by_deploy, last_consumer) FROM stdin;
-obsolete	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "obsolete.dlq"}, "dead_letter": true}	2027-01-09 15:19:43.416296+00	t	\N
+obsolete	{"type": "quorum", "arguments": {"x-queue-type": "quorum", "x-dead-letter-exchange": "acemq.dlx", "x-dead-letter-routing-key": "obsolete.dlq"}, "dead_letter": true}	2027-01-09 15:31:19.856331+00	t	\N
 \.
 COPY acemq.idempotency (message_id, state, claimed_by, recorded_at, expires_at) FROM stdin;
-audit:audited	CONFIRMED	type:audit	2027-01-09 15:19:43.958761+00	2097-01-10 15:19:43.958761+00
-billing:handled	CONFIRMED	type:invoice.due	2027-01-09 15:19:45.203954+00	2097-01-10 15:19:45.203954+00
-ledger:entry-1	CONFIRMED	type:ledger	2027-01-09 15:19:45.233195+00	2097-01-10 15:19:45.233195+00
-ledger:entry-2	CONFIRMED	type:ledger	2027-01-09 15:19:45.233512+00	2097-01-10 15:19:45.233512+00
-claimed	CLAIMED	me	2027-01-09 15:19:46.562928+00	2096-01-07 15:19:46.562928+00
-confirmed	CONFIRMED	\N	2027-01-09 15:19:46.583118+00	2096-01-07 15:19:46.583118+00
+audit:audited	CONFIRMED	type:audit	2027-01-09 15:31:20.369689+00	2097-01-10 15:31:20.369689+00
+billing:handled	CONFIRMED	type:invoice.due	2027-01-09 15:31:21.549182+00	2097-01-10 15:31:21.549182+00
+ledger:entry-1	CONFIRMED	type:ledger	2027-01-09 15:31:21.625253+00	2097-01-10 15:31:21.625253+00
+ledger:entry-2	CONFIRMED	type:ledger	2027-01-09 15:31:21.629279+00	2097-01-10 15:31:21.629279+00
+claimed	CLAIMED	me	2027-01-09 15:31:22.856715+00	2096-01-07 15:31:22.856715+00
+confirmed	CONFIRMED	\N	2027-01-09 15:31:22.866158+00	2096-01-07 15:31:22.866158+00
 \.
 COPY acemq.idempotency_result (message_id, recorded_at, request_hash, owner, result) FROM stdin;
-confirmed	2027-01-09 15:19:46.583118+00	\\x1f58b9145b24d108d7ac38887338b3ea3229833b9c1e418250343f907bfd1047	\N	answer
+confirmed	2027-01-09 15:31:22.866158+00	\\x1f58b9145b24d108d7ac38887338b3ea3229833b9c1e418250343f907bfd1047	\N	answer
 \.
 COPY acemq.identity (system_identifier, database, paused) FROM stdin;
-7728827912885592707	16394	f
+7728830917064705987	16394	f
 \.
 COPY acemq.outbox (id, created_at, attempts, version, persistent, caller_id, message_id, exchange, routing_key, content_type, body, headers, type, origin, correlation_id, causation_id, reply_to, ordering_key, expiration, priority, not_before, ladder_due_at, next_attempt_at, retired_at, published_at, leased_until, leased_by, last_error, properties, mandatory) FROM stdin;
-13	2027-01-09 15:19:45.206602+00	0	1	t	f	retried		billing		\\x227265747269656422	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-09 15:20:51.98258+00	\N	\N	\N	\N	\N	\N	\N	\\xb080106170706c69636174696f6e2f6a736f6e000001060a782d6163656d712d69645300000007726574726965640c782d6163656d712d74797065530000000b696e766f6963652e6475650f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000077265747269656412782d6163656d712d66697273742d7365656e6c000001a2fb08c2400e782d6163656d712d6f726967696e530000000473686f700f782d6163656d712d617474656d7074490000000219782d6163656d712d6f726967696e616c2d65786368616e67655300000008696e766f696365731c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000b696e766f6963652e647565020772657472696564	\N
-15	2027-01-09 15:19:45.269528+00	0	1	t	t	01a2fb08-c256-7125-8abf-21a3d4a5806f:2:1		acemq.saga.checkout.6b425009a5ab6283-16394	application/json	\\x31	\N	acemq.saga.timeout	shop	01a2fb08-c256-7125-8abf-21a3d4a5806f:2	1ac5fc22-c4e6-4787-b09c-8895fc9a1d13	\N	\N	\N	\N	2027-01-29 15:19:45.269527+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
-18	2027-01-09 15:19:45.909361+00	0	1	t	f	2c74b41e-7052-4944-bf17-e862cc0e00bb	archive	raw		\\x00ff	\N	\N	\N	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\\x908009696d6167652f706e67022432633734623431652d373035322d343934342d626631372d653836326363306530306262	t
-19	2027-01-09 15:19:46.266379+00	1	1	t	t	retired	orders	order.lost	application/json	\\x227265746972656422	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-09 15:19:46.295245+00	\N	\N	\N	channel closed by the broker: NOT_FOUND - no exchange 'orders' in vhost 'v1'	\N	\N
-20	2027-01-09 15:19:46.512533+00	0	1	t	t	order-1	orders	order.placed	application/json	\\x7b226964223a20317d	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
-21	2027-01-09 15:19:46.525723+00	0	2	t	t	all-options	orders	order.scanned	image/png	\\x00ff	{"items": 3, "tenant": "Zürich"}	Scan	shop	c	order-1	answers	k	3600000	5	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
-22	2027-01-09 15:19:46.529531+00	0	1	t	t	checked	orders	order.large	application/octet-stream	\\xac010132393962636235362d376635362d346161322d386139302d616239346636373965393461	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
-23	2027-01-09 15:19:46.537287+00	0	1	t	t	due	orders	order.due	application/json	\\x2264756522	\N	\N	shop	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
-24	2027-01-09 15:19:46.551503+00	0	1	t	t	ladder	orders	order.due	application/json	\\x226c616464657222	\N	ScheduledMessage	shop	\N	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N
-25	2027-01-09 15:19:46.555014+00	0	1	t	t	later	orders	order.due	application/json	\\x226c6174657222	\N	\N	shop	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
+13	2027-01-09 15:31:21.55722+00	0	1	t	f	retried		billing		\\x227265747269656422	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-09 15:32:14.264034+00	\N	\N	\N	\N	\N	\N	\N	\\xb080106170706c69636174696f6e2f6a736f6e000001060a782d6163656d712d69645300000007726574726965640c782d6163656d712d74797065530000000b696e766f6963652e6475650f782d6163656d712d76657273696f6e490000000113782d6163656d712d636f7272656c6174696f6e53000000077265747269656412782d6163656d712d66697273742d7365656e6c000001a2fb1362840e782d6163656d712d6f726967696e530000000473686f700f782d6163656d712d617474656d7074490000000219782d6163656d712d6f726967696e616c2d65786368616e67655300000008696e766f696365731c782d6163656d712d6f726967696e616c2d726f7574696e672d6b6579530000000b696e766f6963652e647565020772657472696564	\N
+15	2027-01-09 15:31:21.58142+00	0	1	t	t	01a2fb13-628e-7743-ad7c-c37a1e6c85c9:2:1		acemq.saga.checkout.6b4252c51cb2c7c3-16394	application/json	\\x31	\N	acemq.saga.timeout	shop	01a2fb13-628e-7743-ad7c-c37a1e6c85c9:2	1315c7a3-510c-44ce-abf3-b78cf8d59c42	\N	\N	\N	\N	2027-01-29 15:31:21.581418+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
+18	2027-01-09 15:31:22.167106+00	0	1	t	f	fa434e06-4d63-46ad-ac16-9893a1a3c294	archive	raw		\\x00ff	\N	\N	\N	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\\x908009696d6167652f706e67022466613433346530362d346436332d343661642d616331362d393839336131613363323934	t
+19	2027-01-09 15:31:22.560601+00	1	1	t	t	retired	orders	order.lost	application/json	\\x227265746972656422	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	2027-01-09 15:31:22.598169+00	\N	\N	\N	channel closed by the broker: NOT_FOUND - no exchange 'orders' in vhost 'v1'	\N	\N
+20	2027-01-09 15:31:22.815862+00	0	1	t	t	order-1	orders	order.placed	application/json	\\x7b226964223a20317d	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
+21	2027-01-09 15:31:22.831139+00	0	2	t	t	all-options	orders	order.scanned	image/png	\\x00ff	{"items": 3, "tenant": "Zürich"}	Scan	shop	c	order-1	answers	k	3600000	5	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
+22	2027-01-09 15:31:22.837457+00	0	1	t	t	checked	orders	order.large	application/octet-stream	\\xac010136333130656166642d623563392d343730392d396530352d393662356561356134666434	\N	\N	shop	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N	\N
+23	2027-01-09 15:31:22.844399+00	0	1	t	t	due	orders	order.due	application/json	\\x2264756522	\N	\N	shop	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
+24	2027-01-09 15:31:22.849143+00	0	1	t	t	ladder	orders	order.due	application/json	\\x226c616464657222	\N	ScheduledMessage	shop	\N	\N	\N	\N	\N	\N	\N	2020-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N
+25	2027-01-09 15:31:22.852723+00	0	1	t	t	later	orders	order.due	application/json	\\x226c6174657222	\N	\N	shop	\N	\N	\N	\N	\N	\N	2100-01-01 00:00:00+00	\N	\N	\N	\N	\N	\N	\N	\N	\N
 \.
 COPY acemq.reply_queue (subject, queue, id) FROM stdin;
-parcel.weighed	audit	667e0d2f-1cde-4bf6-b02d-2600a52ae6b0
+parcel.weighed	audit	48e78a7e-4c59-451e-9813-f079f111229f
 \.
 COPY acemq.saga (name, version, steps) FROM stdin;
 checkout	1	[{"name": "reserve", "action": "public.reserve", "attempts": 1, "timeout_ms": 30000}, {"name": "pay", "action": {"routing_key": "payments"}, "attempts": 3, "timeout_ms": 1728000000}, {"name": "ship", "action": "public.ship", "attempts": 1, "timeout_ms": 30000}]
 refund	1	[{"name": "refund", "action": "public.refund", "attempts": 1, "timeout_ms": 30000}]
 \.
 COPY acemq.saga_run (id, started_at, finished_at, version, step_index, attempt, request, in_doubt, name, key, state, data, completed, failed_at, failure, to_compensate, unresolved, compensation_errors, sent_at, uncallable_since, waits_until, signals, problem, retry_at, correlation_id, unanswered, last_request) FROM stdin;
-01a2fb08-c256-7125-8abf-21a3d4a5806f	2027-01-09 15:19:44.981194+00	\N	1	1	1	2	f	checkout	at-pay	running	{"order": 1}	{reserve}	\N	\N	\N	{}	\N	2027-01-09 15:19:45.264022+00	\N	\N	\N	\N	\N	\N	\N	\N
-01a2fb08-c3eb-71d6-bbfc-3e15df6a7ae5	2027-01-09 15:19:45.38651+00	\N	1	0	1	2	f	refund	stalled	running	{"order": 3}	{}	\N	\N	\N	{}	\N	2027-01-09 15:19:45.38651+00	2027-01-09 15:19:45.658652+00	\N	\N	permission denied for table refunds	2027-01-09 15:19:46.671703+00	\N	\N	\N
-01a2fb08-c5c3-7e41-9b1f-3517135de8cf	2027-01-09 15:19:45.858783+00	\N	1	0	1	1	f	checkout	at-reserve	running	{"order": 2}	{}	\N	\N	\N	{}	\N	2027-01-09 15:19:45.858783+00	\N	\N	\N	\N	\N	\N	\N	\N
+01a2fb13-628e-7743-ad7c-c37a1e6c85c9	2027-01-09 15:31:21.356049+00	\N	1	1	1	2	f	checkout	at-pay	running	{"order": 1}	{reserve}	\N	\N	\N	{}	\N	2027-01-09 15:31:21.568917+00	\N	\N	\N	\N	\N	\N	\N	\N
+01a2fb13-63ee-7930-a1a8-4b6293214881	2027-01-09 15:31:21.709854+00	\N	1	0	1	2	f	refund	stalled	running	{"order": 3}	{}	\N	\N	\N	{}	\N	2027-01-09 15:31:21.709854+00	2027-01-09 15:31:22.009821+00	\N	\N	permission denied for table refunds	2027-01-09 15:31:23.013869+00	\N	\N	\N
+01a2fb13-6594-7043-9a88-e16fb32940b2	2027-01-09 15:31:22.13185+00	\N	1	0	1	1	f	checkout	at-reserve	running	{"order": 2}	{}	\N	\N	\N	{}	\N	2027-01-09 15:31:22.13185+00	\N	\N	\N	\N	\N	\N	\N	\N
 \.
 COPY acemq.schema_compatibility (subject, level) FROM stdin;
 invoice	backward
 \.
 COPY acemq.schema_guard (subject, consumer, readable, routes, is_active) FROM stdin;
+weighed.v2	2e7e2753-a027-4841-8176-899ec7c9056a	0	\N	t
 \.
 COPY acemq.schema_registry (id, subject, schema_version, format, definition, fingerprint, registered_at) FROM stdin;
-1	order	1	avro	"int"	3f2b87a9fe7cc9b13835598c3981cd45e3e355309e5090aa0933d7becb6fba45	2027-01-09 15:19:46.590119+00
-2	order	2	avro	"long"	c32c497df6730c97fa07362aa5023f37d49a027ec452360778114cf427965add	2027-01-09 15:19:46.599618+00
-3	parcel.weighed	1	json-schema	{"properties": {"grams": {"type": "integer"}, "tags": {"uniqueItems": true}}}	a07a273fab5e6b72eccc602813e34215f762b12482f744410fae6b880656cdcf	2027-01-09 15:19:46.632835+00
+1	order	1	avro	"int"	3f2b87a9fe7cc9b13835598c3981cd45e3e355309e5090aa0933d7becb6fba45	2027-01-09 15:31:22.873273+00
+2	order	2	avro	"long"	c32c497df6730c97fa07362aa5023f37d49a027ec452360778114cf427965add	2027-01-09 15:31:22.888454+00
+3	parcel.weighed	1	json-schema	{"properties": {"grams": {"type": "integer"}, "tags": {"uniqueItems": true}}}	a07a273fab5e6b72eccc602813e34215f762b12482f744410fae6b880656cdcf	2027-01-09 15:31:22.930055+00
+4	weighed.v2	1	json-schema	{"required": ["kilos"]}	8dce06ac973626df79928e47b487f851b51290a9023caa6dc26bec74426671ee	2027-01-09 15:31:23.613751+00
 \.
 COPY acemq.schema_registry_seq (only_row, last_id) FROM stdin;
-1	3
+1	4
 \.
 COPY acemq.schema_validator (subject, version, fingerprint, path) FROM stdin;
 parcel.weighed	1	a07a273fab5e6b72eccc602813e34215f762b12482f744410fae6b880656cdcf	strict $?(@.type() != "object" || ((exists (@."tags")) is unknown || exists (@."tags"?(@.type() != "array" || ($"doubt" == true || exists (@?(@.size() <= 1 || !(@[0] == @[1 to last]) && (@.size() <= 2 || !(@[1] == @[2 to last]) && (@.size() <= 3 || !(@[2] == @[3 to last]) && (@.size() <= 4 || !(@[3] == @[4 to last]) && (@.size() <= 5 || !(@[4] == @[5 to last]) && (@.size() <= 6 || !(@[5] == @[6 to last]) && (@.size() <= 7 || !(@[6] == @[7 to last]) && (@.size() <= 8 || !(@[7] == @[8 to last]) && (@.size() <= 9 || !(@[8] == @[9 to last]) && (@.size() <= 10 || !(@[9] == @[10 to last]) && (@.size() <= 11 || !(@[10] == @[11 to last]) && (@.size() <= 12 || !(@[11] == @[12 to last]) && (@.size() <= 13 || !(@[12] == @[13 to last]) && (@.size() <= 14 || !(@[13] == @[14 to last]) && (@.size() <= 15 || !(@[14] == @[15 to last]) && @.size() == 16)))))))))))))))))))) && ((exists (@."grams")) is unknown || exists (@."grams"?(@.type() == "number" && @.floor() == @))))
+weighed.v2	1		strict $?(@.type() != "object" || !((exists (@."kilos")) is unknown))
 \.
 COPY acemq.state (name, id, revision, deleted_at, digests, read_in, reads) FROM stdin;
-parcel	1	1799507983568865	\N	{"1 public.parcels parcels": "585BFgpeFTnPLp9mkQFvBoJ2Ze9RLVwRrVkkQ0xPNYM="}	753 1799507983.557243	{"18097 1 public.parcels parcels": "18097 2"}
-parcel	2	1799507983580117	2027-01-09 15:19:43.580205+00	{"1 public.parcels parcels": "deleted"}	753 1799507983.578864	{"18097 1 public.parcels parcels": "18097 3"}
-depot	1	1799507983736056	\N	{"1 public.depot_sizes depots": "38cCG888lLx7dsxPsLK03Ym/D6g7XHYtLneTTeet3c4="}	754 1799507983.733211	\N
-depot	2	1799507983738231	\N	{"1 public.depot_sizes depots": "MYk6pByuf4LRMjwd7PjjdDR39lZ5m44zaEgARUQriQI="}	754 1799507983.733211	\N
+parcel	1	1799508679953739	\N	{"1 public.parcels parcels": "585BFgpeFTnPLp9mkQFvBoJ2Ze9RLVwRrVkkQ0xPNYM="}	752 1799508679.941871	{"18097 1 public.parcels parcels": "18097 2"}
+parcel	2	1799508679963265	2027-01-09 15:31:19.96341+00	{"1 public.parcels parcels": "deleted"}	752 1799508679.960737	{"18097 1 public.parcels parcels": "18097 3"}
+depot	1	1799508680099039	\N	{"1 public.depot_sizes depots": "38cCG888lLx7dsxPsLK03Ym/D6g7XHYtLneTTeet3c4="}	753 1799508680.096985	\N
+depot	2	1799508680100742	\N	{"1 public.depot_sizes depots": "MYk6pByuf4LRMjwd7PjjdDR39lZ5m44zaEgARUQriQI="}	753 1799508680.096985	\N
 \.
 COPY acemq.state_view (key, exchange, name, version, source, tables, search_path, fingerprint, refreshed_at, replaced) FROM stdin;
-depots:depot:1	depots	depot	1	public.depot_sizes	{"public.depots": {"keys": ["id"], "query": "SELECT changed.id", "columns": null}, "public.shelves": {"keys": ["depot"], "query": "SELECT changed.depot", "columns": ["depot"]}}	public, pg_temp	Csz2Tv9AIEeeDx3vOyAvux5lMpSxRMscZw3iyuVQELk=	\N	\N
+depots:depot:1	depots	depot	1	public.depot_sizes	{"public.depots": {"keys": ["id"], "query": "SELECT changed.id", "columns": null}, "public.shelves": {"keys": ["depot"], "query": "SELECT changed.depot", "columns": ["depot"]}}	public, pg_temp	iQow5qHy9jZdQFCxUS7pNL5wZ6K1hnqzGUhBGKu6CrA=	\N	\N
 \.
 COPY acemq.validator_detail (subject, version, nodes, paths, measured_above, oldest_reader, compared_with) FROM stdin;
 parcel.weighed	1	[{"$checks": [], "$release": "3.0.0", "properties": {"tags": 2, "grams": 1}}, {"type": "integer", "$checks": ["type"]}, {"$checks": ["uniqueItems"], "uniqueItems": true}]	{"strict $?(@.type() != \\"object\\" || ((exists (@.\\"tags\\")) is unknown || exists (@.\\"tags\\"?(@.type() != \\"array\\" || ($\\"doubt\\" == true || exists (@?(@.size() <= 1 || !(@[0] == @[1 to last]) && (@.size() <= 2 || !(@[1] == @[2 to last]) && (@.size() <= 3 || !(@[2] == @[3 to last]) && (@.size() <= 4 || !(@[3] == @[4 to last]) && (@.size() <= 5 || !(@[4] == @[5 to last]) && (@.size() <= 6 || !(@[5] == @[6 to last]) && (@.size() <= 7 || !(@[6] == @[7 to last]) && (@.size() <= 8 || !(@[7] == @[8 to last]) && (@.size() <= 9 || !(@[8] == @[9 to last]) && (@.size() <= 10 || !(@[9] == @[10 to last]) && (@.size() <= 11 || !(@[10] == @[11 to last]) && (@.size() <= 12 || !(@[11] == @[12 to last]) && (@.size() <= 13 || !(@[12] == @[13 to last]) && (@.size() <= 14 || !(@[13] == @[14 to last]) && (@.size() <= 15 || !(@[14] == @[15 to last]) && @.size() == 16)))))))))))))))))))) && ((exists (@.\\"grams\\")) is unknown || exists (@.\\"grams\\"?(@.type() == \\"number\\" && @.floor() == @))))","strict $?(@.type() == \\"number\\" && @.floor() == @)","strict $?(@.type() != \\"array\\" || ($\\"doubt\\" == true || exists (@?(@.size() <= 1 || !(@[0] == @[1 to last]) && (@.size() <= 2 || !(@[1] == @[2 to last]) && (@.size() <= 3 || !(@[2] == @[3 to last]) && (@.size() <= 4 || !(@[3] == @[4 to last]) && (@.size() <= 5 || !(@[4] == @[5 to last]) && (@.size() <= 6 || !(@[5] == @[6 to last]) && (@.size() <= 7 || !(@[6] == @[7 to last]) && (@.size() <= 8 || !(@[7] == @[8 to last]) && (@.size() <= 9 || !(@[8] == @[9 to last]) && (@.size() <= 10 || !(@[9] == @[10 to last]) && (@.size() <= 11 || !(@[10] == @[11 to last]) && (@.size() <= 12 || !(@[11] == @[12 to last]) && (@.size() <= 13 || !(@[12] == @[13 to last]) && (@.size() <= 14 || !(@[13] == @[14 to last]) && (@.size() <= 15 || !(@[14] == @[15 to last]) && @.size() == 16))))))))))))))))))"}	\N	\N	{3}
+weighed.v2	1	[{"$checks": ["required"], "$release": "3.0.0", "required": ["kilos"]}]	{"strict $?(@.type() != \\"object\\" || !((exists (@.\\"kilos\\")) is unknown))"}	\N	\N	{4}
 \.
 COPY public.depots (id, town) FROM stdin;
 1	Bern
@@ -378,9 +388,9 @@ COPY public.depots (id, town) FROM stdin;
 \.
 COPY public.effects (what, payload, attempt, who) FROM stdin;
 billing	"handled"	1	had_consumer
+reserve	{"order": 1}	\N	had_consumer
 ledger	1	1	had_consumer
 ledger	2	1	had_consumer
-reserve	{"order": 1}	\N	had_consumer
 \.
 COPY public.orders (id) FROM stdin;
 1

@@ -46,3 +46,17 @@ SELECT acemq.deploy_end();
 SELECT acemq.outbox_add('', 'parcel.weighed', '{"grams": 5}', reply_to => 'audit');
 DELETE FROM acemq.outbox WHERE routing_key = 'parcel.weighed';
 COMMIT;
+
+-- A release has given a consumer a new event, and has been rolled back without losing the binding.
+CREATE FUNCTION release_weighing(keys text[], subjects text[]) RETURNS void LANGUAGE sql AS $$
+    SELECT acemq.deploy_begin('weighing');
+    SELECT acemq.declare_exchange('scales'), acemq.declare_queue('weighing');
+    SELECT acemq.bind('weighing', 'scales', key) FROM unnest(keys) key;
+    SELECT acemq.schema_register_as(subject, 1, 'json-schema', '{"required": ["kilos"]}') FROM unnest(subjects) subject;
+    SELECT acemq.consumer_define('weighing', 'weighing', 'take_back', '{"run_as": "had_consumer"}');
+    SELECT acemq.deploy_end();
+$$;
+SELECT release_weighing('{weighed}', '{}');
+SELECT release_weighing('{weighed, weighed.v2}', '{weighed.v2}');
+SELECT release_weighing('{weighed, weighed.v2}', '{}');
+DROP FUNCTION release_weighing;
