@@ -12,7 +12,7 @@ PARTS = ("common", "extension", "plain")
 # The calls to a later feature that moving a function cannot remove: the callee, and the features that may call it.
 # A function that defines something must tell the open deploy, and deploy_end() calls such functions in turn.
 UPWARD_CALLS = {
-    "_open_deploy": "topology consumer saga",
+    "_open_deploy": "registry topology consumer saga",
     "_deploy_note": "registry topology consumer state saga",
 }
 

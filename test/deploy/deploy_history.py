@@ -170,11 +170,13 @@ class History:
         """The new home defines it, and then the old one omits it."""
         def run(place, present):
             db, name = place
+            # Accepting the warning leaves it to the relay to find the consumer in the other database.
+            allowed = "takes definitions" + "|omits binding .*nomad" * (db is not home[0])
             if place == (self.db, "shop"):
-                self.deploy(nomad=present, allowed="takes definitions")
+                self.deploy(nomad=present, allowed=allowed)
             else:
                 self.run(script(*service("nomad", "nomad", KEYS, "on_nomad") * present, name=name), db=db,
-                         allowed="takes definitions")
+                         allowed=allowed)
 
         run(home, True)
         await_consumer(home[0], "nomad", state="consuming")
@@ -237,7 +239,7 @@ class History:
     def unbind_scheduled(self):
         self.deploy(rare=True)
         message = call(self.db, "schedule_in", "1 hour", "orders", "rare", "{}")
-        self.deploy('will miss queue "mail.rare"', rare=False)
+        self.deploy('will miss queue "mail.rare"', "omits binding .*rare", rare=False)
         assert call(self.db, "outbox_cancel", message)
 
     # ---- the oracle ----

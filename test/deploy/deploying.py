@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import threading
 
 import pytest
@@ -10,9 +11,13 @@ import managed
 from checks import await_until
 from cluster import fetch
 from consuming import WAIT, await_lock_wait, consumer
+from failures import error_of
 
 STRICT = "SET LOCAL acemq.deploy_strict = on;"
 LENIENT = "SET LOCAL acemq.deploy_strict = off;"
+
+# The reasons for which a file can omit an event, as the deploy's error introduces the lines for each.
+ROLLBACK, MEANT, TAKEN_OVER = "If this is a rollback", "If it is meant", "If another service takes"
 
 
 def script(*calls, name="shop"):
@@ -24,6 +29,28 @@ def script(*calls, name="shop"):
 def deploy(db, *calls, name="shop"):
     """Run that file in one transaction; its rows."""
     return db.sql(script(*calls, name=name))
+
+
+def calls_in(text, reason):
+    """The calls that an error or warning offers for that reason, each once."""
+    blocks = re.findall(re.escape(reason) + r".*:((?:\n    .*)+)", text)
+    return list(dict.fromkeys(re.findall(r"^    SELECT acemq\.(.*);$", "".join(blocks), re.M)))
+
+
+def lines_for(db, reason, *calls, name="shop"):
+    """The file must fail as it is.  Returns the calls that its error offers for that reason."""
+    error = error_of(db.sql, STRICT + script(*calls, name=name))
+    assert error.pgcode == "55000", error.pgerror
+    return calls_in(error.diag.message_primary, reason)
+
+
+def deploy_pasted(db, reason, *calls, name="shop"):
+    """The file must fail as it is, and pass with the lines of its error.  Returns the rows of that run."""
+    return db.sql(STRICT + script(*calls, *lines_for(db, reason, *calls, name=name), name=name))
+
+
+def unbind(queue, key="placed"):
+    return f"unbind('{queue}', 'orders', '{key}')"
 
 
 def versioned(version, *calls, name="shop"):

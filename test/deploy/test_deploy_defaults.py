@@ -5,7 +5,8 @@ import pytest
 
 from cluster import fetch
 from consuming import call, handler
-from deploying import LENIENT, advance, application, db_without_broker, deploy, reader, script, service, without_end
+from deploying import (LENIENT, advance, application, db_without_broker, deploy, reader, script, service, unbind,
+                       without_end)
 
 db = db_without_broker
 pytestmark = pytest.mark.both_installs
@@ -45,21 +46,21 @@ def test_deploys_share_a_definition_only_if_they_agree(db):
 
 
 RELEASES = {
-    "adds a subscriber": (BILLING, BILLING + SHIPPING),
-    "adds a subscriber of the application": (BILLING, BILLING + application("b")),
-    "removes a subscriber": (BILLING + SHIPPING, BILLING),
+    "adds a subscriber": ([*BILLING, unbind("b")], BILLING + SHIPPING),
+    "adds a subscriber of the application": ([*BILLING, unbind("b")], BILLING + application("b")),
+    "removes a subscriber": (BILLING + SHIPPING, [*BILLING, unbind("b")]),
     "removes everything": (BILLING, []),
     "replaces the handler": (BILLING, service("a", handler="other")),
     "renames the queue": (BILLING, service("b")),
     "renames an ordered queue": (service("a", ordered_by="id"), service("b", ordered_by="id")),
     "replaces the consumer": (BILLING, service("a", "new", handler="other", idempotency_scope="billing")),
     "adds a key": (service("a", idempotency_key="none"), BILLING),
-    "adds a binding": (BILLING, service("a", keys=["placed", "paid"])),
+    "adds a binding": ([*BILLING, unbind("a", "paid")], service("a", keys=["placed", "paid"])),
     "splits the consumer": (service("a", keys=["placed", "paid"]),
                             BILLING + service("b", "payments", ["paid"], "other", idempotency_scope="billing")),
 }
 STREAM_RELEASES = {
-    "adds a reader": (BILLING, [*BILLING, *reader(handler="other"), "bind('s', 'orders', 'placed')"]),
+    "adds a reader": ([*BILLING, unbind("s")], [*BILLING, *reader(handler="other"), "bind('s', 'orders', 'placed')"]),
     "removes a reader": (reader(), []),
     "renames a reader": (reader(), reader("new", idempotency_scope="r")),
 }
@@ -142,6 +143,6 @@ def test_consumers_of_one_queue_change_their_handler_together(db):
 def test_stored_rivals_are_deployed_and_altered_again(db):
     deploy(db, *BILLING, *service("b", "billing:paid", handler="other", idempotency_scope="x"))
     db.sql("UPDATE acemq.consumer SET queue = 'a', idempotency_scope = name")
-    deploy(db, *BILLING, *service("a", "billing:paid", handler="other", max_attempts=2))
+    deploy(db, *BILLING, *service("a", "billing:paid", handler="other", max_attempts=2), unbind("b"))
     db.sql("SELECT acemq.consumer_alter('billing', max_attempts => 3)")
     assert db.sql("SELECT max_attempts FROM acemq.consumers ORDER BY name") == [(3,), (2,)]

@@ -6,7 +6,7 @@ import json
 import psycopg2
 import pytest
 
-from deploying import STRICT, application, db_without_broker, deploy, script, service
+from deploying import STRICT, application, db_without_broker, deploy, script, service, unbind
 
 db = db_without_broker
 pytestmark = pytest.mark.both_installs
@@ -27,7 +27,8 @@ def test_a_retired_message_does_not_count_as_waiting(db):
     cases = [(application("old"), application("new"), "outbox_add('', 'old', '1')"),
              (application("old"), application("new"), "schedule_in('1 h', '', 'old', '1')"),
              (application("old"), [], "schedule_in('1 h', 'orders', 'placed', '1')"),
-             (service("old"), service("old", keys=["paid"]), "outbox_add('orders', 'placed', '1')")]
+             (service("old"), [*service("old", keys=["paid"]), unbind("old")],
+              "outbox_add('orders', 'placed', '1')")]
     for (first, second, message), is_retired in itertools.product(cases, [False, True]):
         retire = f"UPDATE acemq.outbox SET retired_at = now() WHERE {is_retired}"
         statements = f"{script(*first)}; SELECT acemq.{message}; {retire}; {script(*second)}"

@@ -7,7 +7,7 @@ import pytest
 
 from consuming import call, consumer, handler, role
 from deploying import (SAGA, add_dead_letter, advance, assert_warns, behind, changes, db_without_broker, declared,
-                       deploy, former, positions, reader, script, service, warnings_of, without_end)
+                       deploy, former, positions, reader, script, service, unbind, warnings_of, without_end)
 from doctor import findings
 
 pytestmark = pytest.mark.usefixtures("lenient")
@@ -80,7 +80,7 @@ def test_a_successor_gets_the_pause_the_queues_and_the_dead_letters(db):
     deploy(db, *service("a", dead_letters="table"), *service("x", "decoy", ["k"], "other"))
     add_dead_letter(db, "billing", "billing:1")
     call(db, "consumer_pause", "billing")
-    assert_warns(db, script(*service("b", "new", handler="other", idempotency_scope="billing")))
+    assert_warns(db, script(*service("b", "new", handler="other", idempotency_scope="billing"), unbind("x", "k")))
     assert former(db) == [("decoy", "x", False, None)]
     deploy(db)
     deploy(db, *service("c", handler="other"), name="elsewhere")
@@ -269,7 +269,7 @@ def test_the_dangers_of_a_split(db):
                                     ({}, {**shared, "ordered_by": "routing_key"}, ["out of order"]),
                                     ({"handler": "other"}, shared, ["has a new handler"])]:
         file = script(*service("a", keys=["order.placed"], **first),
-                      *service("b", "payments", ["order.paid"], **second))
+                      *service("b", "payments", ["order.paid"], **second), unbind("a", "order.*"))
         assert_warns(db, f"BEGIN; {file}; ROLLBACK", *expected)
     assert_warns(db, script(*service("b", keys=["order.*"]), *service("c", "unrelated", ["order.paid"], "other")))
 
@@ -277,9 +277,10 @@ def test_the_dangers_of_a_split(db):
 def test_scheduled_messages_that_lose_their_binding(db):
     deploy(db, *service("a", keys=["due", "unused"]))
     db.sql("SELECT acemq.schedule_in('1 hour', 'orders', 'due', '{}') FROM generate_series(1, 3)")
-    assert_warns(db, script(*service("b", keys=["due"])))
+    assert_warns(db, script(*service("b", keys=["due"]), unbind("a", "unused")))
     assert_warns(db, script(*service("b", keys=["*"])))
-    assert_warns(db, script(*service("c", keys=["other"])), 'will miss consumer "billing": 3 with routing key "due"')
+    assert_warns(db, script(*service("c", keys=["other"]), unbind("b", "*")),
+                 'will miss consumer "billing": 3 with routing key "due"')
 
 
 def test_other_changes_that_are_reported(db):

@@ -10,7 +10,7 @@ import pytest
 
 from consuming import call, consumer, handler, role
 from deploying import (SAGA, STRICT, add_dead_letter, advance, assert_warns, changes, declared, deploy, former,
-                       positions, reader, script, service, try_out, warnings_of)
+                       positions, reader, script, service, try_out, unbind, warnings_of)
 from doctor import findings
 
 pytestmark = pytest.mark.usefixtures("lenient")
@@ -83,7 +83,8 @@ def test_a_handler_that_gets_the_backlog_of_another_is_reported(db):
     for queue, keys, function, warns in [("b", ["order.refunded"], "other", True), ("a", ["order.x"], "other", True),
                                          ("b", ["order.*"], "other", False), ("b", ["order.paid"], "other", False),
                                          ("b", ["order.refunded"], "handle", False)]:
-        file = script(*service(queue, "new", keys, function, idempotency_scope="billing"))
+        file = script(*service(queue, "new", keys, function, idempotency_scope="billing"),
+                      unbind("a", "order.paid"))
         assert ["were meant for" in warning for warning in try_out(db, file)[0]] == [True] * warns, (queue, keys)
 
     moved = service("b", keys=["order.paid"])
@@ -95,7 +96,7 @@ def test_a_handler_that_gets_the_backlog_of_another_is_reported(db):
 
     # A consumer that has been there all along is not the removed one, whatever their scopes are.
     deploy(db, *moved, *service("a", "new", ["order.refunded"], "other", idempotency_scope="billing"))
-    deploy(db, *moved)
+    deploy(db, *moved, unbind("a", "order.refunded"))
     assert_warns(db, script(*service("a", keys=["order.paid"])), '"billing" may get messages that were meant for "new"')
 
 

@@ -1,13 +1,15 @@
-"""Files that omit a subject or an old version: a handler gets what it can read, and nothing else."""
+"""Files that omit a subject or an old version: a handler gets what it can read, and nothing else.
 
-import re
+test_deploy_rollbacks.py has the traffic, and what becomes of the messages that wait.
+"""
 
 import pytest
 
-from consuming import await_consumer, await_effects, call, handler, publish
-from deploying import changes, deploy, script, service, versioned, without_end
+from consuming import await_consumer, call, handler
+from deploying import (MEANT, ROLLBACK, changes, deploy, deploy_pasted, lines_for, script, service, unbind, versioned,
+                       without_end)
 from failures import error_of
-from schema_releases import CENTS, EUROS, UNKNOWN, VERSIONS, WITH_NOTE, add, level, outcomes, receiver, schemas
+from schema_releases import CENTS, EUROS, UNKNOWN, VERSIONS, WITH_NOTE, add, outcomes, receiver, schemas
 
 pytestmark = pytest.mark.both_installs
 
@@ -22,179 +24,128 @@ def shop(new_db):
     return new_db()
 
 
-def named_call(rows):
-    """The one call that the rows of deploy_end() name."""
-    (statement,) = re.findall(r"SELECT acemq\..*;", "\n".join(row[3] or "" for row in rows))
-    return statement
-
-
 def schema_changes(rows):
     return [(action, name) for action, kind, name in changes(rows) if kind == "schema"]
 
 
-# ---- the release that brought the registry ----
+# ---- a whole subject ----
 
-def test_a_file_without_the_subject_keeps_its_breaking_versions_from_the_handler(shop):
-    deploy(shop, *receiver())
+def test_accepting_the_warning_gives_the_handler_no_message_of_the_subject(lenient, shop):
     deploy(shop, *schemas(*VERSIONS), *receiver())
     rows = deploy(shop, *receiver())
-    assert outcomes(shop, 1, 2, 3, 4) == ["acked", "acked", "rejected", "rejected"]
-    assert schema_changes(rows) == [("changed", "paid")] and "dead letters" in rows[0][3]
-    assert deploy(shop, *receiver()) == []
-    # The old release sends and handles what it did before, and the new one's last instances still mark their euros.
-    assert outcomes(shop, 1, payload="{}") == ["acked"]
+    assert schema_changes(rows) == [("removed", "paid")] and "wait" in rows[0][3]
+    assert outcomes(shop, 1, 3, 4) == ["rejected"] * 3
+    assert shop.value("SELECT min(error) FROM acemq.dead_letters").startswith(UNKNOWN + "1, since the deploy no longer")
+    assert shop.sql("SET LOCAL acemq.deploy_strict = on;" + script(*receiver())) == []
+
+    # The old release sends what it did before, and the new one's last instances still mark their euros.
+    add(shop, 1, "{}")
     add(shop, 3)
-    assert shop.value("SELECT headers FROM acemq.outbox") == {"acemq-oldest-reader": 3}
-    assert outcomes(shop) == ["rejected"]
-
+    assert shop.value("SELECT headers FROM acemq.outbox WHERE version = 3") == {"acemq-oldest-reader": 3}
     deploy(shop, *schemas(*VERSIONS), *receiver())
-    assert outcomes(shop, 3) == ["acked"] and error_of(add, shop, 1, "{}").pgcode == "22023"
-    shop.sql(named_call(deploy(shop, *receiver())))
-    assert outcomes(shop, 1, 3, 4) == ["acked"] * 3
-    assert call(shop, "schema_stop_check", "paid") is False
-
-
-def test_so_it_does_while_another_deploy_names_the_subject(shop):
-    deploy(shop, *schemas(*VERSIONS), name="sender")
-    deploy(shop, *receiver("audit", handler=handler(shop, name="audit")), name="audit")
-    deploy(shop, *schemas(*VERSIONS), *receiver())
-    rows = deploy(shop, *receiver())
-    assert outcomes(shop, 1, 3) == ["acked", "rejected"]
-    assert outcomes(shop, 1, 3, name="audit") == ["acked", "acked"]
-    shop.sql(named_call(rows))
-    assert outcomes(shop, 3) == ["acked"] and error_of(add, shop, 1, "{}").pgcode == "22023"
+    assert error_of(add, shop, 1, "{}").pgcode == "22023"
 
 
 def test_a_file_can_end_the_check_in_the_release_that_removes_the_schemas(shop):
     for _ in "new database", "second run":
         assert schema_changes(deploy(shop, STOP_CHECK, *receiver())) == []
         deploy(shop, *schemas(*VERSIONS), *receiver())
-    assert deploy(shop, STOP_CHECK, *receiver()) == []
+    assert lines_for(shop, MEANT, *receiver()) == [STOP_CHECK]
+    assert deploy(shop, STOP_CHECK, *receiver()) == deploy(shop, *receiver()) == []
     assert outcomes(shop, 1, 3, payload="{}") == ["acked", "acked"]
+    assert call(shop, "schema_stop_check", "paid") is False
     assert error_of(call, shop, "schema_stop_check", None).pgcode == "22004"
 
 
+@pytest.mark.long_only
+def test_in_a_deploy_the_end_of_the_check_is_only_for_that_deploy(lenient, shop):
+    audit = receiver("audit", handler=handler(shop, name="audit"))
+    deploy(shop, *schemas(*VERSIONS), name="sender")
+    deploy(shop, *schemas(CENTS), *audit, name="audit")
+    deploy(shop, *schemas(CENTS), *receiver())
+    deploy(shop, *receiver())
+    deploy(shop, STOP_CHECK, name="sender")
+    assert outcomes(shop, 1) == ["rejected"]
+    assert outcomes(shop, 1, 3, name="audit") == ["acked", "rejected"]
+
+    assert call(shop, "schema_stop_check", "paid") is True
+    assert set(outcomes(shop, 1)) == {"acked"} and error_of(add, shop, 1, "{}").pgcode == "22023"
+    assert outcomes(shop, 3, name="audit") == ["rejected"]
+
+
 @pytest.mark.parametrize("migrated, expected", [(1, ["acked", "rejected"]), (3, ["acked", "acked"])])
-def test_a_rollback_does_not_end_the_check_that_a_migration_began(shop, migrated, expected):
+def test_a_rollback_keeps_the_versions_and_the_check_of_a_migration(shop, migrated, expected):
     for statement in schemas(*VERSIONS[:migrated]):
         shop.sql("SELECT acemq." + statement)
-    for _ in range(2):
-        deploy(shop, *schemas(*VERSIONS), *receiver())
-        rows = deploy(shop, *receiver())
-        assert error_of(add, shop, 1, "{}").pgcode == "22023"
-        assert outcomes(shop, 1, 3) == expected
-    shop.sql(named_call(rows))
-    assert outcomes(shop, 1, 3, payload="{}") == ["acked", "acked"]
+    deploy(shop, *schemas(*VERSIONS), *receiver())
+    assert schema_changes(deploy(shop, *receiver())) == [("kept", "paid")]
+    assert error_of(add, shop, 1, "{}").pgcode == "22023"
+    assert outcomes(shop, 1, 3) == expected
+    assert call(shop, "schema_stop_check", "paid") is True
+    assert set(outcomes(shop, 1, 3, payload="{}")) == {"acked"}
 
 
-# ---- a breaking change under a new routing key ----
+HUB = ["declare_exchange('hub')", "bind('billing', 'hub', '#')", "bind_exchange('hub', 'orders', 'paid')"]
 
-def test_a_rollback_keeps_a_new_event_from_the_older_consumers_that_it_came_to(shop):
-    audit = receiver("audit", ["#"], handler=handler(shop, name="audit"))
-    late = receiver("late", BOTH_KEYS, handler=handler(shop, name="late"))
-    deploy(shop, *receiver(), *audit)
-    deploy(shop, *schemas(CENTS), *NEW_EVENT, *receiver(keys=BOTH_KEYS), *audit, *late)
-    assert outcomes(shop, 1, key="paid.v2") == ["acked"]
-
-    rows = deploy(shop, *receiver(keys=BOTH_KEYS), *audit, *late)
-    add(shop, 1, "{}", "paid.v2")  # a sender does not fail
-    add(shop, 1, "{}", "paid")
-    assert sorted(shop.sql("SELECT consumer, outcome FROM acemq.test_drain()")) == [
-        ("audit", "acked"), ("audit", "acked"), ("billing", "acked"), ("billing", "rejected"),
-        ("late", "acked"), ("late", "acked")]
-    assert shop.value("SELECT error FROM acemq.dead_letters").startswith(UNKNOWN.replace("paid", "paid.v2") + "1")
-    assert schema_changes(rows) == [("removed", "paid"), ("changed", "paid.v2")]
-
-    deploy(shop, *NEW_EVENT, *receiver(keys=BOTH_KEYS))
-    assert outcomes(shop, 1, key="paid.v2") == ["acked"]
-    rows = deploy(shop, *receiver(keys=BOTH_KEYS))
-    assert outcomes(shop, 1, key="paid.v2") == ["rejected"]
-    shop.sql(named_call(rows))
-    assert outcomes(shop, 1, key="paid.v2") == ["acked"]
+# id: (a file that registers "paid", whether its consumer may get the type "paid.v2")
+BINDINGS = {
+    "bound to another registered type": (receiver(), False),
+    "wildcard for another registered type": (receiver(keys=["*"]), False),
+    "bound to it": (receiver(keys=BOTH_KEYS), True),
+    "wildcard": (receiver(keys=["paid.#"]), True),
+    "bound to a key without a schema": (receiver(keys=["paid", "euros"]), True),
+    "bound elsewhere": (receiver(keys=[]), True),
+    "fanout": ([*receiver(), "declare_exchange('all', 'fanout')", "bind('billing', 'all')"], True),
+    "through an exchange": (receiver(keys=[]) + HUB, True),
+    "no consumer": (receiver()[:-1], False)}
 
 
-HUB = ["declare_exchange('hub')", "bind('billing', 'hub', '#')"]
-FANOUT = ["declare_exchange('all', 'fanout')", "bind('billing', 'all')"]
-OTHER = ["declare_exchange('other')", "bind('billing', 'other', 'paid.v2')"]
-
-# id: (the earlier release, the one with the first schema, a message of that subject, its outcome after a rollback)
-ARRIVALS = {
-    "wildcard": (receiver(), receiver(keys=["paid", "*.v2"]), {}, "rejected"),
-    "fanout": (receiver(), receiver() + FANOUT, {"exchange": "all"}, "rejected"),
-    "through an exchange": (receiver() + HUB, [*receiver(), *HUB, "bind_exchange('hub', 'orders', 'paid.v2')"], {},
-                            "rejected"),
-    "type that is not the key": (receiver(), receiver(keys=["paid", "euros"]), {"key": "euros", "type": "paid.v2"},
-                                 "rejected"),
-    "renamed queue": (receiver(), service("invoices", keys=BOTH_KEYS), {}, "rejected"),
-    "bound before": (receiver(keys=BOTH_KEYS), receiver(keys=[*BOTH_KEYS, "refunded"]), {}, "acked"),
-    "matched before": (receiver(keys=["paid.#"]), receiver(keys=BOTH_KEYS), {}, "acked"),
-    "bound before to the old queue": (receiver(keys=BOTH_KEYS), service("invoices", keys=BOTH_KEYS), {}, "acked"),
-    "moved to another exchange": (receiver(keys=BOTH_KEYS), receiver() + OTHER, {"exchange": "other"}, "acked"),
-    "old type that is not the key": (receiver(), receiver(keys=["paid", "euros"]) + FANOUT,
-                                     {"key": "paid", "type": "paid.v2"}, "acked"),
-    "sent to the queue before": (receiver(keys=[]), receiver(keys=BOTH_KEYS),
-                                 {"exchange": "", "key": "billing", "type": "paid.v2"}, "acked")}
+def test_the_deploy_fails_if_a_consumer_may_get_the_subject(shop):
+    for case, (file, may_get_it) in BINDINGS.items():
+        file = [*file, *schemas(CENTS)]
+        deploy(shop, *NEW_EVENT, *file)
+        if may_get_it:
+            assert lines_for(shop, ROLLBACK, *file) == ["consumer_defer('billing', 'paid.v2')"], case
+        else:
+            assert schema_changes(deploy(shop, *file)) == [("removed", "paid.v2")], case
+        deploy(shop)
 
 
-@pytest.mark.long_only(except_every=5)
-@pytest.mark.parametrize("case", ARRIVALS)
-def test_only_an_event_that_came_with_its_binding_counts_as_new(shop, case):
-    earlier, later, message, expected = ARRIVALS[case]
-    deploy(shop, *earlier)
-    deploy(shop, *NEW_EVENT, *later)
-    deploy(shop, *later)
-    assert outcomes(shop, 1, **{"key": "paid.v2", **message}) == [expected]
+def test_a_wrong_guess_gives_the_handler_nothing_and_the_question_returns_with_the_binding(shop):
+    deploy(shop, *schemas(CENTS), *NEW_EVENT, *receiver())
+    deploy(shop, *schemas(CENTS), *receiver())
+    assert outcomes(shop, 1, key="paid", type="paid.v2") == ["rejected"]
+
+    bound = [*schemas(CENTS), *receiver(keys=BOTH_KEYS)]
+    deploy_pasted(shop, ROLLBACK, *bound)
+    assert lines_for(shop, MEANT, *bound) == ["schema_stop_check('paid.v2')"]
 
 
-def test_the_rollback_of_a_renamed_consumer_is_guarded_too(shop):
-    deploy(shop, *receiver())
-    deploy(shop, *NEW_EVENT, *service("billing", "invoices", BOTH_KEYS, idempotency_scope="billing"))
-    deploy(shop, *receiver(keys=BOTH_KEYS))
-    assert outcomes(shop, 1, key="paid.v2") == ["rejected"]
-
-    call(shop, "consumer_drop", "billing")
-    deploy(shop, *receiver(keys=BOTH_KEYS))
-    assert outcomes(shop, 1, key="paid.v2") == ["acked"]
-
-
-def test_so_is_that_of_a_file_that_was_cut_short(lenient, shop):
-    deploy(shop, *receiver())
+@pytest.mark.long_only
+def test_a_renamed_consumer_or_deploy_and_a_file_that_was_cut_short_change_nothing(lenient, shop):
     shop.sql(without_end(script(*NEW_EVENT, *receiver(keys=BOTH_KEYS))))
-    deploy(shop, *receiver(keys=BOTH_KEYS))
-    assert outcomes(shop, 1, key="paid.v2") == ["rejected"]
+    for name, consumer in ("shop", "billing"), ("shop", "invoices"), ("store", "invoices"):
+        deploy(shop, *service("billing", consumer, BOTH_KEYS, idempotency_scope="billing"), name=name)
+        assert outcomes(shop, 1, key="paid.v2", name=consumer) == ["rejected"]
 
 
-def test_a_running_consumer_stops_at_the_new_event_until_the_release_returns(db):
-    def release(*calls):
-        deploy(db, *calls, *receiver(keys=BOTH_KEYS, ordered_by="payload:amount"))
-        db.sql("SELECT acemq.topology_wait('1 min')")
-
-    def send(key):
-        publish(db, {"amount": 25}, key, "orders")
-
-    handler(db)
-    deploy(db, *receiver(ordered_by="payload:amount"))
-    release(*NEW_EVENT)
-    send("paid.v2")
-    await_effects(db, 1)
-    release()
-    send("paid")
-    send("paid.v2")
-    assert "no longer names that subject" in await_consumer(db, "billing", state="stopped")["problem"]
-    assert len(await_effects(db, 2)) == 2
-    release(*NEW_EVENT)
-    await_effects(db, 3)
-
-    release()
-    send("paid.v2")
-    await_consumer(db, "billing", state="stopped")
-    call(db, "schema_stop_check", "paid.v2")
-    await_effects(db, 4)
+@pytest.mark.long_only
+def test_the_export_rolls_back_as_the_original_does(new_db):
+    shop, copy = new_db(), new_db()
+    both = [*NEW_EVENT, *receiver(keys=BOTH_KEYS)]
+    deploy(shop, *schemas(*VERSIONS), *both)
+    deploy(shop, *schemas(CENTS), *both)
+    exported = call(shop, "definitions")
+    copy.sql(exported)
+    assert call(copy, "definitions") == exported
+    assert outcomes(copy, 1, 3) == ["acked", "rejected"]
+    assert lines_for(copy, MEANT, *schemas(CENTS), *receiver(), unbind("billing", "paid.v2")) == [
+        "schema_stop_check('paid.v2')"]
 
 
-# ---- a version that was dropped ----
+# ---- a version that the file lacks ----
 
-def test_a_dropped_version_must_fit_the_next_one_that_is_named(shop):
+def test_a_dropped_version_must_fit_the_next_one_of_the_file(shop):
     deploy(shop, *receiver("audit", handler=handler(shop, name="audit")), name="audit")
     deploy(shop, *schemas(CENTS, WITH_NOTE, RENAMED, RENAMED | {"minProperties": 1}), *receiver())
     current = [*schemas(WITH_NOTE, first=2), *schemas(RENAMED | {"minProperties": 1}, first=4), *receiver()]
@@ -209,31 +160,28 @@ def test_a_dropped_version_must_fit_the_next_one_that_is_named(shop):
     assert shop.value("SELECT min(error) FROM acemq.dead_letters").startswith(UNKNOWN + "1, so version 4 was tried: ")
 
 
-def test_a_running_consumer_stops_at_a_dropped_version_until_it_is_named_again(db):
-    """The long subject is no valid name of a header, and is no obstacle."""
-    ordered = [*schemas(CENTS, subject="s" * 255), level("none"), *receiver(ordered_by="routing_key")]
-    handler(db)
-    deploy(db, *schemas(CENTS, RENAMED), *ordered)
-    await_consumer(db, "billing", state="consuming")
-    add(db, 1)
-    await_effects(db, 1)
-    deploy(db, *schemas(RENAMED, first=2), *ordered)
-    add(db, 1, '{"amount": 1, "cents": 1}')
-    add(db, 1)
-    assert "so version 2 was tried" in await_consumer(db, "billing", state="stopped")["problem"]
-    assert len(await_effects(db, 2)) == 2
-    deploy(db, *schemas(CENTS, RENAMED), *ordered)
-    await_effects(db, 3)
+def test_so_must_one_that_only_another_deploy_has_but_not_that_of_a_migration(shop):
+    shop.sql("SELECT acemq." + schemas(CENTS)[0])
+    deploy(shop, *schemas(WITH_NOTE, first=2), name="sender")
+    deploy(shop, *schemas(RENAMED, first=3), *receiver())
+    assert outcomes(shop, 1, 2) == ["acked", "rejected"]
+
+
+def test_schema_validate_checks_a_skipped_version_against_the_next_one(shop):
+    deploy(shop, *schemas(CENTS), *schemas(RENAMED, first=3))
+    call(shop, "schema_validate", "paid", '{"cents": 1}', 2)
+    assert error_of(call, shop, "schema_validate", "paid", '{"amount": 1}', 2).pgcode == "22023"
+    assert error_of(add, shop, 2, '{"cents": 1}').pgcode == "AQ001"
 
 
 @pytest.mark.extension_only("acemq-relay has every payload checked by SQL")
-def test_a_version_that_the_deploy_names_needs_no_sql(db):
+def test_a_version_that_the_deploy_registers_needs_no_sql(db):
     handler(db)
     deploy(db, *schemas(*VERSIONS), *receiver())
     deploy(db, *schemas(CENTS), *schemas(EUROS, first=3), *receiver())
     db.sql("""CREATE OR REPLACE FUNCTION acemq._received_refusal(
                   deploy text, subject text, version integer, body bytea, envelope text)
-              RETURNS acemq._refusal LANGUAGE sql AS $$ SELECT '22023', 'asked about ' || version, '' $$""")
+              RETURNS acemq._refusal LANGUAGE sql AS $$ SELECT '22023', 'asked about ' || version, '', NULL $$""")
     await_consumer(db, "billing", state="consuming")
     for version in 1, 2, 3:
         add(db, version)

@@ -25,17 +25,18 @@ def details(db, file):
 def test_the_result_names_the_client_and_the_recipe_keeps_its_binding(db):
     shared, let_go = code_blocks(PAGE, "sql", "Let go of another service's binding")
     dropped = re.sub(r".*undeclare.*\n", "", let_go)
+    unbound = re.sub(r"undeclare.*", "unbind('shipping', 'events', 'order.placed');", let_go)
     db.sql("SELECT acemq.relay_pause()")
     db.await_state("paused")
     db.sql(shared)
-    assert details(db, dropped) == {"shipping": "it stays in the broker", BINDING: None}
+    assert details(db, unbound) == {"shipping": "it stays in the broker", BINDING: None}
 
     db.vhost.declare("shipping", x_queue_type="quorum", x_dead_letter_exchange="acemq.dlx",
                      x_dead_letter_routing_key="shipping.dlq")
     with db.vhost.collect("shipping") as receiver:
         db.sql("SELECT acemq.relay_resume()")
         await_until(lambda: db.value("SELECT consumers FROM acemq.queues WHERE name = 'shipping'"), WAIT)
-        said = details(db, dropped)
+        said = details(db, unbound)
         assert "another client consumes it" in said["shipping"]
         assert 'another client consumes queue "shipping"' in said[BINDING]
         cure = said[BINDING].partition("deploy_end(): ")[2]

@@ -7,7 +7,7 @@ import psycopg2
 import pytest
 
 from consuming import call
-from deploying import LENIENT, STRICT, application, db_without_broker, deploy, script, service, warnings_of
+from deploying import LENIENT, STRICT, application, db_without_broker, deploy, script, service, unbind, warnings_of
 
 db = db_without_broker
 
@@ -66,7 +66,7 @@ def test_the_result_names_unfinished_runs_with_other_steps(db):
                 for _, kind, _, detail in rows if "earlier steps" in str(detail)}
 
     note = 'saga "s" has unfinished runs with its earlier steps ({}), which may need the earlier bindings'.format
-    first, second = [saga("a")], [saga("a", "b"), "bind('q', 'orders', 'new')"]
+    first, second = [saga("a"), unbind("q", "new")], [saga("a", "b"), "bind('q', 'orders', 'new')"]
     assert notes(*first) == notes(*second) == notes(*first) == {}
     call(db, "saga_start", "s", "{}")
     assert notes(*second) == {"saga": note(1)}

@@ -10,7 +10,7 @@ import pytest
 from checks import await_until
 from cluster import fetch
 from consuming import await_consumer, await_effects, await_lock_wait, call, handler, publish
-from deploying import changes, deploy, script, without_end
+from deploying import MEANT, ROLLBACK, changes, deploy, deploy_pasted, script, without_end
 from failures import error_of
 from managed import relaying_database
 from schema_releases import (CENTS, EUROS, UNKNOWN, VERSIONS, WITH_NOTE, Releases, add, history_of, level, outcomes,
@@ -32,7 +32,7 @@ def test_a_receiver_that_is_rolled_back_no_longer_takes_the_newer_version(db):
     stored = db.sql("TABLE acemq.schema_registry")
 
     (row,) = deploy(db, *schemas(CENTS, WITH_NOTE), *receiver())
-    assert row[:3] == ("changed", "schema", "paid") and "dead letters" in row[3]
+    assert row[:3] == ("changed", "schema", "paid") and "wait" in row[3]
     for version in 3, 2, 1:
         send(version)
     assert [row["version"] for row in await_effects(db, 3)] == [3, 2, 1]
@@ -76,7 +76,7 @@ def test_a_subject_that_no_deploy_names_any_more_is_not_checked(new_db):
     assert changes(deploy(db, name="other")) == [("kept", "schema", "paid")]
     assert error_of(add, db, 1).pgcode == "22023"
 
-    assert changes(deploy(db, *receiver())) == [("removed", "schema", "paid")]
+    assert deploy_pasted(db, MEANT, *receiver()) == []
     assert outcomes(db, 1, 2, 3) == ["acked"] * 3
     assert deploy(db, *receiver()) == []
 
@@ -110,7 +110,7 @@ def test_a_renamed_deploy_keeps_no_subject_checked(new_db):
     db = new_db()
     for name in "shop", "store":
         deploy(db, *schemas(CENTS), *receiver(), name=name)
-    assert changes(deploy(db, *receiver(), name="store")) == [("removed", "schema", "paid")]
+    assert ("removed", "schema", "paid") in changes(deploy_pasted(db, ROLLBACK, *receiver(), name="store"))
 
 
 def test_a_subject_that_one_deploy_names_while_another_omits_it_is_checked(new_db):

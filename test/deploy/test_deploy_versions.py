@@ -64,7 +64,7 @@ def test_a_removal_needs_a_new_version(db):
         assert_warns(db, f"{small}; {large}; {large}")
         error = error_of(db.sql, STRICT + small)
         assert error.pgcode == "55000" and f'deploy "shop" removes {kind} "' in error.pgerror
-        assert_warns(db, small, f"its version is still {version}")
+        assert_warns(db, small, f"its version is still {version}", *["omits binding"] * (kind == "binding"))
         assert_warns(db, f"{small}; {large}")
 
 

@@ -172,6 +172,8 @@ EXAMPLES = {
     "consumer_drop": call("'c'"),
     "consumer_seek": call("'reader'", "'last'"),
     "consumer_skip": call("'stopped'"),
+    "consumer_defer": call("'c'", "'order.paid'"),
+    "_consumer_defer": call("current_user", "'c'", "'order.paid'"),
     "slip": call(MESSAGE),
     "saga_define": call("'new'", "jsonb_build_array(jsonb_build_object('name', 'a', 'action', 'echo'))"),
     "saga_drop": call("'unused'"),

@@ -50,7 +50,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_produc
                     '_state_unsent', '_state_differing', '_state_is_behind', '_state_guarded_table'], 'a producer');
 SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consumer'$$,
               ARRAY['consumer_create', 'consumer_alter', 'consumer_pause', 'consumer_resume', 'consumer_drop', 'consumer_seek',
-                    'consumer_skip',
+                    'consumer_skip', 'consumer_defer', '_consumer_defer',
                     'dead_letter_retry', '_dead_letter_retry', 'dead_letter_discard', '_dead_letter_discard',
                     'dead_letter_check', '_dead_letter_check', 'dead_letter_restore', '_dead_letter_restore',
                     'former_consumer_drop', '_former_consumer_drop',

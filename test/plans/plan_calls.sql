@@ -264,6 +264,8 @@ SELECT acemq.declare_exchange('x'), acemq.declare_exchange('y'), acemq.declare_q
 -- == consumers
 SELECT acemq.consumer_create('c', 'sink', 'work'), acemq.consumer_alter('c', prefetch => 5), acemq.consumer_pause('c'),
        acemq.consumer_resume('c'), acemq.consumer_drop('c');
+-- == consumer_defer
+SELECT acemq.consumer_create('c', 'sink', 'work'), acemq.consumer_defer('c', 'event');
 -- == consumer_skip
 SELECT acemq.consumer_create('c', 'sink', 'work', on_error => 'stop');
 UPDATE acemq.consumer SET stopped = '{"message": "m"}' WHERE name = 'c';

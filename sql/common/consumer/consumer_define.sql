@@ -51,6 +51,10 @@ BEGIN
     END IF;
     existing := acemq._consumer_for_update(caller, name);
     c := acemq._consumer_in_place_of(c, existing);
+    -- A deploy replaces them at its end: see _take_deferrals().
+    IF (acemq._open_deploy()).name IS NULL THEN
+        c.deferred := NULL;
+    END IF;
     IF c IS NOT DISTINCT FROM existing THEN
         RETURN;
     END IF;

@@ -177,6 +177,7 @@ BEGIN
     c.paused := existing.paused;
     c.deploy := existing.deploy;
     c.drain_failures := existing.drain_failures;
+    c.deferred := existing.deferred;
     -- A stream reader's skips are offsets.
     IF coalesce(c.stream_offset, existing.stream_offset) IS NULL
        OR c.queue = existing.queue AND (c.stream_offset, existing.stream_offset) IS NOT NULL THEN

@@ -6,64 +6,56 @@
 
 -- ---- the versions that a consumer knows ----
 
--- It is the newest named version for a higher one, and the next named version for one that the deploy
--- has dropped.  Null if the deploy names the version itself, or has no say.  The planner inlines this.
+-- It is the next version that the deploy's file registers, or else the newest.  A file that has none
+-- any more has those of the migrations, or else 0.  Null if the file or only a migration has the version
+-- itself, or if the deploy has never registered the subject.  The planner inlines this.
 CREATE OR REPLACE FUNCTION acemq._nearest_named(deploy text, subject text, version integer)
     RETURNS TABLE (nearest integer) LANGUAGE sql STABLE
 AS $$
-    SELECT CASE WHEN $3 > max(d.version) FILTER (WHERE d.is_named)
-                THEN max(d.version) FILTER (WHERE d.is_named)
-                WHEN bool_or(d.version = $3 AND NOT d.is_named)
-                THEN min(d.version) FILTER (WHERE d.is_named AND d.version > $3) END
-    FROM acemq.deploy_schema d WHERE d.subject = $2 AND d.deploy = $1
+    SELECT CASE WHEN bool_or(d.deploy = $1) AND NOT bool_or(is_own AND d.version = $3)
+                     AND bool_and(is_migrated) FILTER (WHERE d.version = $3) IS NOT TRUE
+                THEN coalesce(min(d.version) FILTER (WHERE is_own AND d.version > $3),
+                              max(d.version) FILTER (WHERE is_own),
+                              max(least(d.version, $3)) FILTER (WHERE is_migrated), 0) END
+    FROM acemq.deploy_schema d,
+         LATERAL (SELECT d.is_named AND d.deploy = $1, d.is_named AND d.deploy = '') f (is_own, is_migrated)
+    WHERE d.subject = $2
 $$;
 COMMENT ON FUNCTION acemq._nearest_named IS
-    'internal: the version that a deploy names in place of that of a message';
+    'internal: the version that a deploy registers in place of that of a message';
+
+-- See deploy_carry_over.sql.
+CREATE OR REPLACE FUNCTION acemq._nearest_for(consumer text, deploy text, subject text, version integer)
+    RETURNS integer LANGUAGE plpgsql STABLE
+AS $$
+BEGIN
+    RETURN (
+        SELECT CASE WHEN nearest IS NULL OR taken @> $4::bigint THEN NULL
+                    WHEN taken IS NOT NULL AND is_omitted THEN 0
+                    ELSE nearest END
+        FROM acemq._nearest_named($2, $3, $4),
+             (SELECT min(d.still_taken ->> $1)::int8multirange, NOT bool_or(d.is_named)
+              FROM acemq.deploy_schema d WHERE d.subject = $3 AND d.deploy = $2) old (taken, is_omitted));
+END $$;
+COMMENT ON FUNCTION acemq._nearest_for IS
+    'internal: _nearest_named(), except for what a consumer took before the upgrade to 4.0.0';
 
 -- Of a subject that is not in the result, all versions are sure.
 CREATE OR REPLACE FUNCTION acemq._sure_versions(deploy text, consumer uuid) RETURNS jsonb
     LANGUAGE plpgsql STABLE SET jit = off
 AS $$
+DECLARE
+    own_name constant text := (SELECT c.name FROM acemq.consumer c WHERE c.id = $2);
 BEGIN
     RETURN (
         SELECT jsonb_object_agg(subject, ARRAY(
-            SELECT v.version
-            FROM acemq.schema_validator v, acemq._nearest_named($1, v.subject, v.version)
-            WHERE v.subject = limited.subject AND nearest IS NULL
-              AND g.routes IS NULL AND (v.version > g.readable) IS NOT TRUE))
-        FROM (SELECT DISTINCT d.subject FROM acemq.deploy_schema d WHERE d.deploy = $1 AND d.is_named) named
-        FULL JOIN (SELECT * FROM acemq.schema_guard g WHERE g.consumer = $2 AND g.is_active) g
-            USING (subject) AS limited);
+            SELECT v.version FROM acemq.schema_validator v
+            WHERE v.subject = limited.subject
+              AND acemq._nearest_for(own_name, $1, v.subject COLLATE "default", v.version) IS NULL))
+        FROM (SELECT DISTINCT d.subject FROM acemq.deploy_schema d WHERE d.deploy = $1) limited);
 END $$;
 COMMENT ON FUNCTION acemq._sure_versions IS
     'internal: for each subject, the versions that a consumer takes whenever their payload fits';
-
--- See deploy_guards.sql.  _has_awaited_version() reads the error.
-CREATE OR REPLACE FUNCTION acemq._guard_refusal(
-    subject text, version integer, oldest_reader bigint, envelope jsonb)
-    RETURNS acemq._refusal LANGUAGE plpgsql STABLE
-AS $$
-DECLARE
-    guard acemq.schema_guard;
-BEGIN
-    SELECT g.* INTO guard FROM acemq.consumer c JOIN acemq.schema_guard g ON g.consumer = c.id
-    WHERE c.name = envelope ->> 'consumer' AND g.subject = $1 AND g.is_active;
-    IF guard.routes @> jsonb_build_array(jsonb_build_object(
-           'exchange', envelope ->> 'exchange', 'routing_key', concat(envelope ->> 'routing_key')))
-       OR guard.readable = 0
-       OR version > guard.readable AND NOT EXISTS (
-           SELECT FROM acemq.validator_detail v WHERE v.subject = $1 AND v.version = $2
-           AND greatest(v.oldest_reader, $3, 1) <= guard.readable) THEN
-        RETURN ROW('AQ001',
-                   format('subject "%s" %s %s, since the deploy no longer names that subject',
-                          subject, acemq._error_text('unknown_version'), version),
-                   'Deploy a release that registers it, or call acemq.schema_stop_check().',
-                   NULL)::acemq._refusal;
-    END IF;
-    RETURN NULL;
-END $$;
-COMMENT ON FUNCTION acemq._guard_refusal IS
-    'internal: the error for a message that only a release which was rolled back could read, or null';
 
 -- It is 0 if the message would pass unchecked, and null if no known schema can read it.  This must
 -- agree with _received_refusal(), because a message that waits goes on when the result changes.
@@ -74,7 +66,7 @@ AS $$
 BEGIN
     RETURN (SELECT CASE WHEN NOT c.is_enforced OR NOT c.has_validator AND c.chosen IS NOT NULL THEN 0
                         WHEN c.chosen IS NOT NULL THEN c.id END
-            FROM acemq._nearest_named($2, $3, $4), acemq._schema_choice($3, $4, true, nearest, $5) c);
+            FROM acemq._schema_choice($3, $4, true, acemq._nearest_for($1, $2, $3, $4), $5) c);
 END $$;
 COMMENT ON FUNCTION acemq._reading_schema IS
     'internal: the id of the schema against which a consumer checks a version';
@@ -145,7 +137,6 @@ DECLARE
     refusal acemq._refusal;
     validator acemq._validator;
     nearest_named integer;
-    is_sure boolean := true;
     facts jsonb;
     oldest_reader bigint;
 BEGIN
@@ -166,11 +157,9 @@ BEGIN
     PERFORM FROM acemq.deploy_schema d
     WHERE d.subject = $2 AND d.deploy = $1 AND d.version = $3 AND d.is_named;
     IF NOT FOUND AND deploy IS NOT NULL THEN
-        SELECT nearest, nearest IS NULL AND NOT EXISTS (
-                   SELECT FROM acemq.schema_guard g WHERE g.subject = $2 AND g.is_active)
-        INTO nearest_named, is_sure FROM acemq._nearest_named($1, $2, $3);
+        SELECT nearest INTO nearest_named FROM acemq._nearest_named($1, $2, $3);
     END IF;
-    IF is_sure AND acemq._validator_accepts(validator, payload) THEN
+    IF nearest_named IS NULL AND acemq._validator_accepts(validator, payload) THEN
         RETURN NULL;
     END IF;
 
@@ -179,10 +168,10 @@ BEGIN
         RETURN NULL;
     END IF;
     oldest_reader := substring(facts ->> 'acemq-oldest-reader' FROM '^[0-9]{1,18}$')::bigint;
-    refusal := acemq._guard_refusal(subject, version, oldest_reader, facts);
-    IF refusal.message IS NULL THEN
-        refusal := acemq._schema_verdict(subject, version, payload, true, true, nearest_named, oldest_reader);
+    IF nearest_named IS NOT NULL THEN
+        nearest_named := acemq._nearest_for(facts ->> 'consumer', deploy, subject, version);
     END IF;
+    refusal := acemq._schema_verdict(subject, version, payload, true, true, nearest_named, oldest_reader);
     IF refusal.sqlstate = 'AQ001' THEN
         refusal.awaits := acemq._awaited_schema(facts ->> 'consumer', deploy, subject, version, oldest_reader);
     END IF;

@@ -4,54 +4,69 @@
 -- Each helper returns the statements of one deploy, or with NULL those of none, in the order in which they must run.
 -- Defaults are left out.
 
+CREATE OR REPLACE FUNCTION acemq._binding_statement(binding jsonb) RETURNS text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._statement(
+        concat(CASE WHEN bound THEN 'bind' ELSE 'unbind' END, CASE WHEN queue IS NULL THEN '_exchange' END),
+        acemq._literal(coalesce(queue, destination)), acemq._literal(exchange), acemq._literal(routing_key),
+        acemq._named_argument('arguments', arguments::text, '{}'))
+    FROM jsonb_to_record(binding)
+         AS b (queue text, destination text, exchange text, routing_key text, arguments jsonb, bound boolean)
+$$;
+COMMENT ON FUNCTION acemq._binding_statement IS 'internal: the statement that makes or removes a binding';
+
+CREATE OR REPLACE FUNCTION acemq._declaration_statement(kind text, name text, definition jsonb) RETURNS text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT CASE
+        WHEN kind = 'binding' THEN acemq._binding_statement(definition)
+        WHEN route IS NOT NULL
+        THEN acemq._statement('declare_pipeline', quoted, acemq._literal(string_to_array(route, ',')::text))
+        WHEN kind = 'exchange'
+        THEN acemq._statement('declare_exchange', quoted, acemq._named_argument('type', type, 'topic'),
+                              acemq._named_argument('arguments', arguments::text, '{}'),
+                              acemq._named_argument('unroutable', unroutable, 'retry'))
+        WHEN type = 'stream'
+        THEN acemq._statement('declare_stream', quoted,
+                              acemq._named_argument('max_age', lower(arguments ->> 'x-max-age')),
+                              'max_bytes => ' || (arguments -> 'x-max-length-bytes')::bigint,
+                              'segment_bytes => ' || (arguments -> 'x-stream-max-segment-size-bytes')::bigint)
+        ELSE acemq._statement('declare_queue', quoted, acemq._named_argument('type', type, 'quorum'),
+                              CASE WHEN NOT dead_letter THEN 'dead_letter => false' END,
+                              acemq._named_argument('arguments', (arguments - implied)::text, '{}')) END
+    FROM jsonb_to_record(definition)
+         AS d (type text, unroutable text, route text, dead_letter boolean, arguments jsonb),
+         acemq._literal(name) quoted,
+         array_append(CASE WHEN dead_letter THEN '{x-dead-letter-exchange, x-dead-letter-routing-key}'::text[] END,
+                      'x-queue-type') implied
+$$;
+COMMENT ON FUNCTION acemq._declaration_statement IS 'internal: the statement that makes a declaration';
+
 CREATE OR REPLACE FUNCTION acemq._topology_definitions(of_deploy text) RETURNS SETOF text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     WITH every_declared AS (
-        SELECT kind, CASE kind WHEN 'binding' THEN acemq._binding_name(meant) ELSE name END AS name, deploy,
-               acemq._literal(name) AS quoted, d.*
-        FROM acemq.declaration, acemq._without_stand_ins(definition) meant, jsonb_to_record(meant) AS d (
-            type text, unroutable text, route text, dead_letter boolean, arguments jsonb,
-            exchange text, queue text, destination text, routing_key text, bound boolean)
+        SELECT kind, CASE kind WHEN 'binding' THEN acemq._binding_name(meant) ELSE name END AS name, deploy, meant, d.*
+        FROM acemq.declaration, acemq._without_stand_ins(definition) meant,
+             jsonb_to_record(meant) AS d (route text, exchange text, queue text, routing_key text, bound boolean)
         -- An unbind stays only until the broker has done it.  The queue of a saga or view is named after the database.
         WHERE meant IS NOT NULL AND bound IS NOT FALSE
           AND (kind, name) NOT IN (SELECT 'queue', c.queue FROM acemq.consumer c
                                    WHERE c.mode = 'saga' OR c.name IN (SELECT consumer FROM acemq._published_view))),
     declared AS (SELECT * FROM every_declared WHERE deploy IS NOT DISTINCT FROM of_deploy)
     SELECT statement FROM (
-        SELECT 1, name, acemq._statement('declare_exchange', quoted, acemq._named_argument('type', type, 'topic'),
-                                         acemq._named_argument('arguments', arguments::text, '{}'),
-                                         acemq._named_argument('unroutable', unroutable, 'retry'))
-        FROM declared WHERE kind = 'exchange' AND route IS NULL
-        UNION ALL
-        SELECT 2, name, acemq._statement('declare_pipeline', quoted, acemq._literal(string_to_array(route, ',')::text))
-        FROM declared WHERE route IS NOT NULL
+        SELECT CASE WHEN route IS NOT NULL THEN 2 WHEN kind = 'exchange' THEN 1 WHEN kind = 'queue' THEN 4 ELSE 5 END,
+               name, acemq._declaration_statement(kind, name, meant)
+        FROM declared
         UNION ALL
         -- declare_pipeline() also declares and binds a queue for each step, which may have been removed since.
         SELECT 3, step_queue,
                CASE WHEN EXISTS (SELECT FROM every_declared q WHERE q.kind = 'queue' AND q.name = step_queue)
-                    THEN acemq._statement('unbind', acemq._literal(step_queue), quoted, acemq._literal(step))
+                    THEN acemq._statement('unbind', acemq._literal(step_queue), acemq._literal(name), acemq._literal(step))
                     ELSE acemq._statement('undeclare', acemq._literal('queue'), acemq._literal(step_queue)) END
         FROM declared p, string_to_table(route, ',') step, concat(name, '.', step) step_queue
         WHERE NOT EXISTS (SELECT FROM every_declared b WHERE (b.queue, b.exchange, b.routing_key) = (step_queue, p.name, step))
-        UNION ALL
-        SELECT 4, name, acemq._statement('declare_queue', quoted, acemq._named_argument('type', type, 'quorum'),
-                                         CASE WHEN NOT dead_letter THEN 'dead_letter => false' END,
-                                         acemq._named_argument('arguments', (arguments - implied)::text, '{}'))
-        FROM declared, array_append(CASE WHEN dead_letter THEN '{x-dead-letter-exchange, x-dead-letter-routing-key}'::text[] END,
-                                    'x-queue-type') implied
-        WHERE kind = 'queue' AND type <> 'stream'
-        UNION ALL
-        SELECT 4, name, acemq._statement('declare_stream', quoted,
-                                         acemq._named_argument('max_age', lower(arguments ->> 'x-max-age')),
-                                         'max_bytes => ' || (arguments -> 'x-max-length-bytes')::bigint,
-                                         'segment_bytes => ' || (arguments -> 'x-stream-max-segment-size-bytes')::bigint)
-        FROM declared WHERE kind = 'queue' AND type = 'stream'
-        UNION ALL
-        SELECT 5, name, acemq._statement(CASE WHEN queue IS NULL THEN 'bind_exchange' ELSE 'bind' END,
-                                         acemq._literal(coalesce(queue, destination)), acemq._literal(exchange),
-                                         acemq._literal(routing_key), acemq._named_argument('arguments', arguments::text, '{}'))
-        FROM declared WHERE kind = 'binding'
     ) AS statements (part, name, statement)
     ORDER BY part, name COLLATE "C", statement COLLATE "C"
 $$;
@@ -73,22 +88,41 @@ END
 $$;
 COMMENT ON FUNCTION acemq._store_rows IS 'internal: the rows of a table as a JSON array, read as the table''s owner';
 
+-- An import outside a deploy counts as a migration's, which no rollback withdraws.  So a version that
+-- deploys have brought is imported by the first that registers it, or by '' if none does any more.
+CREATE OR REPLACE FUNCTION acemq._schema_imports() RETURNS TABLE (importer text, id integer, statement text)
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT (SELECT CASE WHEN NOT bool_or(d.deploy = '' AND d.is_named)
+                        THEN coalesce(min(d.deploy) FILTER (WHERE d.is_named), '') END
+            FROM acemq.deploy_schema d WHERE d.subject = r.subject AND d.version = r.schema_version),
+           id, acemq._statement('schema_import', id::text, acemq._literal(subject), acemq._literal(format),
+                                acemq._literal(definition), 'version => ' || schema_version)
+    FROM jsonb_to_recordset(acemq._store_rows('schema_registry'))
+         AS r (id integer, subject text, format text, definition text, schema_version integer)
+$$;
+COMMENT ON FUNCTION acemq._schema_imports IS 'internal: the statements that import schemas, each with its deploy';
+
+-- The versions that all files omit get into that state by a deploy that registers and then omits them.
 CREATE OR REPLACE FUNCTION acemq._schema_definitions() RETURNS SETOF text
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    (SELECT acemq._statement('schema_import', id::text, acemq._literal(subject), acemq._literal(format),
-                             acemq._literal(definition), 'version => ' || schema_version)
-     FROM jsonb_to_recordset(acemq._store_rows('schema_registry'))
-          AS r (id integer, subject text, format text, definition text, schema_version integer)
-     ORDER BY id)
+    WITH imports AS MATERIALIZED (SELECT * FROM acemq._schema_imports())
+    (SELECT statement FROM imports WHERE importer IS NULL ORDER BY id)
+    UNION ALL
+    SELECT unnest(begin_it || array_agg(statement ORDER BY id) || ARRAY[end_it, begin_it, end_it])
+    FROM imports, LATERAL (VALUES (acemq._statement('deploy_begin', acemq._literal('omitted schemas')),
+                                   'SELECT * FROM acemq.deploy_end();')) AS v (begin_it, end_it)
+    WHERE importer = '' GROUP BY begin_it, end_it
     UNION ALL
     (SELECT acemq._statement('schema_set_compatibility', acemq._literal(subject), acemq._literal(level))
      FROM jsonb_to_recordset(acemq._store_rows('schema_compatibility')) AS r (subject text, level text)
      ORDER BY subject COLLATE "C")
 $$;
-COMMENT ON FUNCTION acemq._schema_definitions IS 'internal: the statements that import schemas and set compatibility levels';
+COMMENT ON FUNCTION acemq._schema_definitions IS
+    'internal: the statements that import the schemas that no deploy registers, and set compatibility levels';
 
--- Without these the deploy would omit its schemas.  The imports have come before all deploys.
+-- Without these the deploy would omit the schemas that were imported before it.
 CREATE OR REPLACE FUNCTION acemq._named_schema_definitions(of_deploy text) RETURNS SETOF text
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -116,12 +150,15 @@ COMMENT ON FUNCTION acemq._changed_options IS 'internal: the options of a consum
 CREATE OR REPLACE FUNCTION acemq._consumer_definitions(of_deploy text) RETURNS SETOF text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT acemq._statement('consumer_define', acemq._literal(name), acemq._literal(queue),
-                            acemq._literal(acemq._consumer_signature(c)) || '::regprocedure',
-                            acemq._literal(acemq._changed_options(c)::text))
-    FROM acemq.consumer c
+    SELECT statement FROM acemq.consumer c, LATERAL (
+        SELECT 1, acemq._statement('consumer_define', acemq._literal(name), acemq._literal(queue),
+                                   acemq._literal(acemq._consumer_signature(c)) || '::regprocedure',
+                                   acemq._literal(acemq._changed_options(c)::text))
+        UNION ALL
+        SELECT 2, acemq._defer_statement(name, event) FROM jsonb_object_keys(deferred) event
+    ) AS statements (part, statement)
     WHERE mode <> 'saga' AND name NOT IN (SELECT consumer FROM acemq._published_view)
-      AND deploy IS NOT DISTINCT FROM of_deploy ORDER BY name
+      AND deploy IS NOT DISTINCT FROM of_deploy ORDER BY name, part, statement COLLATE "C"
 $$;
 COMMENT ON FUNCTION acemq._consumer_definitions IS 'internal: the statements that define consumers';
 
@@ -190,18 +227,20 @@ CREATE OR REPLACE FUNCTION acemq.definitions() RETURNS text
     LANGUAGE sql SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1 SET jit = off
 AS $$
+    WITH imports AS MATERIALIZED (SELECT * FROM acemq._schema_imports())
     SELECT coalesce(string_agg(statement || E'\n', '' ORDER BY deploy NULLS FIRST, part, n), '')
     FROM (SELECT deploy FROM acemq.declaration UNION SELECT deploy FROM acemq.consumer
-          UNION SELECT deploy FROM acemq.deploy_schema WHERE is_named UNION SELECT NULL) deploys,
+          UNION SELECT deploy FROM acemq.deploy_schema WHERE is_named AND deploy <> '' UNION SELECT NULL) deploys,
     LATERAL (
         SELECT 0, acemq._statement('deploy_begin', acemq._literal(deploy)), 1 WHERE deploy IS NOT NULL
         UNION ALL SELECT 1, * FROM acemq._topology_definitions(deploy) WITH ORDINALITY
         UNION ALL SELECT 2, * FROM acemq._schema_definitions() WITH ORDINALITY WHERE deploy IS NULL
-        UNION ALL SELECT 2, * FROM acemq._named_schema_definitions(deploy) WITH ORDINALITY
-        UNION ALL SELECT 3, * FROM acemq._consumer_definitions(deploy) WITH ORDINALITY
-        UNION ALL SELECT 4, * FROM acemq._saga_definitions(deploy) WITH ORDINALITY
-        UNION ALL SELECT 5, * FROM acemq._state_definitions(deploy) WITH ORDINALITY
-        UNION ALL SELECT 6, 'SELECT * FROM acemq.deploy_end();', 1 WHERE deploy IS NOT NULL
+        UNION ALL SELECT 2, statement, id FROM imports WHERE importer = deploy
+        UNION ALL SELECT 3, * FROM acemq._named_schema_definitions(deploy) WITH ORDINALITY
+        UNION ALL SELECT 4, * FROM acemq._consumer_definitions(deploy) WITH ORDINALITY
+        UNION ALL SELECT 5, * FROM acemq._saga_definitions(deploy) WITH ORDINALITY
+        UNION ALL SELECT 6, * FROM acemq._state_definitions(deploy) WITH ORDINALITY
+        UNION ALL SELECT 7, 'SELECT * FROM acemq.deploy_end();', 1 WHERE deploy IS NOT NULL
     ) AS statements (part, statement, n)
 $$;
 COMMENT ON FUNCTION acemq.definitions IS

@@ -54,6 +54,15 @@ END
 $$;
 COMMENT ON FUNCTION acemq._open_deploy IS 'internal: the deploy that this transaction has begun and not ended';
 
+-- Deploys take turns, because two files lock what they share in any order.  The lock is that of the
+-- registry, which a migration may have taken before its deploy.  A second one could close a cycle.
+CREATE OR REPLACE FUNCTION acemq._deploy_lock() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM acemq._schema_lock();
+END
+$$;
+COMMENT ON FUNCTION acemq._deploy_lock IS 'internal: waits for any other deploy, and keeps others from beginning';
+
 CREATE OR REPLACE FUNCTION acemq.deploy_begin(name text = 'default') RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp SET intervalstyle = postgres SET extra_float_digits = 1 SET jit = off
@@ -67,9 +76,10 @@ BEGIN
         RAISE active_sql_transaction USING MESSAGE = format('deploy "%s" is already open in this transaction', open_name),
             HINT = 'Call acemq.deploy_end() first.';
     END IF;
+    PERFORM acemq._deploy_lock();
+    PERFORM acemq._carry_over_schemas();
     SET CONSTRAINTS acemq.deploy_committing DEFERRED;
     PERFORM set_config('acemq_deploy.warnings', 'open', true);  -- see deploy_strict.sql
-    -- Waits for another deploy of this name.
     INSERT INTO acemq.deploy VALUES (name, pg_current_xact_id(), now(), false)
     ON CONFLICT ON CONSTRAINT deploy_pkey DO UPDATE SET open_in = excluded.open_in, began_at = now(), is_ending = false;
     DELETE FROM acemq.deploy_version v WHERE v.name = deploy_begin.name COLLATE "C";
@@ -93,7 +103,8 @@ CREATE OR REPLACE FUNCTION acemq._deploy_note(kind text, name text) RETURNS void
 AS $$
 #variable_conflict use_variable
 DECLARE
-    deploy constant text := (acemq._open_deploy()).name;
+    this constant acemq.deploy := acemq._open_deploy();
+    deploy constant text := this.name;
 BEGIN
     -- The caller refuses such a name.
     IF deploy IS NULL OR name IS NULL OR octet_length(name) > 2000 THEN
@@ -106,19 +117,19 @@ BEGIN
         PERFORM acemq._warn(format('%s "%s" is defined twice in deploy "%s"', kind, name, deploy),
                             'Only the last definition counts.  Remove one, or give it another name.');
     END IF;
-    UPDATE acemq.deploy_item i SET is_named = true WHERE i.deploy = deploy AND i.kind = kind AND i.name = name;
+    -- A binding that deploy_end() removes stays unnamed, unlike one that the file unbinds.
+    UPDATE acemq.deploy_item i SET is_named = i.is_named OR NOT this.is_ending
+    WHERE i.deploy = deploy AND i.kind = kind AND i.name = name;
     IF NOT FOUND THEN
         INSERT INTO acemq.deploy_item
         VALUES (deploy, kind, name, true,
-                CASE WHEN kind = 'schema' THEN acemq._schema_before(deploy, name)
-                     ELSE (SELECT d.definition FROM acemq._deployable d WHERE d.kind = kind AND d.name = name) END,
-                true);
+                (SELECT d.definition FROM acemq._deployable d WHERE d.kind = kind AND d.name = name), true);
     END IF;
 END
 $$;
 COMMENT ON FUNCTION acemq._deploy_note IS 'internal: notes that the open deploy, if any, is about to define something';
 
--- In the order in which they can be removed.  The locks wait for another deploy that is taking one of them over.
+-- In the order in which they can be removed.  The locks wait for a call that is changing one of them.
 CREATE OR REPLACE FUNCTION acemq._deploy_leftovers() RETURNS TABLE (kind text, name text, definition jsonb)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
@@ -193,8 +204,9 @@ DECLARE
     removed acemq.deploy_item[];
 BEGIN
     PERFORM acemq._spare_bindings(this);
+    PERFORM acemq._warn_of_omitted_bindings(this, successions);
     PERFORM acemq._warn_of_changes(this, successions);
-    FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this AND kind <> 'schema'
+    FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this AND kind NOT IN ('schema', 'deferral')
                 ORDER BY array_position('{exchange, queue, binding, consumer, saga, state}', kind), name LOOP
         SELECT deploy, definition INTO owner, after FROM acemq._deployable WHERE kind = item.kind AND name = item.name;
         kind := item.kind;
@@ -230,7 +242,6 @@ BEGIN
             RETURN NEXT;
         END IF;
     END LOOP;
-    PERFORM acemq._update_guards(this, successions);
     RETURN QUERY SELECT * FROM acemq._omit_schemas(this);
 
     PERFORM acemq._end_version(this, removed, kept);
@@ -270,7 +281,6 @@ BEGIN
     PERFORM acemq._take_named(this);
     successions := acemq._deploy_successions(this);
     PERFORM acemq._warn_of_changes(this, successions);
-    PERFORM acemq._update_guards(this, successions);
     PERFORM acemq._refuse_if_warned(this);
     -- If deploy_end() follows after all, it must not undo the moves that have begun here.
     UPDATE acemq.deploy_item i SET before = before || jsonb_build_object('moving_from', c.moving_from)

@@ -1,11 +1,15 @@
--- The JSON schemas that deploys name.
+-- The JSON schemas that deploys register.
 --
 -- A registration is permanent, so a rollback cannot undo it.  acemq.deploy_schema records instead which
--- versions each deploy names now.  Its consumers do not know the higher ones (consumer_schemas.sql), and
--- a subject that all deploys have stopped naming is no longer checked, unless it was before they named
--- it.  deploy_guards.sql has what then still protects their consumers.
+-- versions the file of each deploy has now.  Once a deploy has registered a subject, its consumers take
+-- only what those versions can read (consumer_schemas.sql).  A subject's payloads are checked unless
+-- all its rows are unnamed.
 --
--- Until the deploy ends, a named version is a row of acemq.deploy_item: see _schema_enforce().
+-- The rows of the deploy '' belong to none.  A named one is a version that a migration has registered.
+-- An unnamed one remains of a deploy that has called schema_stop_check(), so that the consumers of other
+-- deploys do not take that version for a migration's.
+--
+-- Until the deploy ends, a registered version is a row of acemq.deploy_item: see _schema_enforce().
 
 CREATE OR REPLACE FUNCTION acemq._named_schemas(this text) RETURNS TABLE (subject text, version integer)
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
@@ -13,112 +17,51 @@ AS $$
     SELECT name::jsonb ->> 0, (name::jsonb ->> 1)::integer
     FROM acemq.deploy_item WHERE deploy = this AND kind = 'schema' AND is_named
 $$;
-COMMENT ON FUNCTION acemq._named_schemas IS 'internal: the JSON versions that the open deploy has named';
+COMMENT ON FUNCTION acemq._named_schemas IS 'internal: the JSON versions that the open deploy has registered';
 
--- Only the first item of a subject can show that there was no check, since registering it begins one.
-CREATE OR REPLACE FUNCTION acemq._schema_before(this text, item text) RETURNS jsonb
-    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+-- A file whose versions change speaks for itself, so what the upgrade has carried over ends.
+CREATE OR REPLACE FUNCTION acemq._set_named(this text, subject text, versions integer[], is_named boolean)
+    RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-DECLARE
-    named constant text := item::jsonb ->> 0;
-BEGIN
-    RETURN jsonb_build_object(
-        'is_first', NOT EXISTS (SELECT FROM acemq.deploy_schema WHERE subject = named AND deploy = this),
-        'checked_up_to', CASE
-            WHEN NOT EXISTS (SELECT FROM acemq.deploy_schema WHERE subject = named AND is_named)
-                 AND acemq._schema_is_checked(named)
-            THEN (SELECT max(version) FROM acemq.schema_validator WHERE subject = named) ELSE 0 END);
-END
-$$;
-COMMENT ON FUNCTION acemq._schema_before IS
-    'internal: the state of a subject just before the open deploy registers one of its versions';
+    INSERT INTO acemq.deploy_schema (subject, deploy, version, is_named)
+    SELECT $2, this, unnest(versions), $4
+    ON CONFLICT ON CONSTRAINT deploy_schema_pkey DO UPDATE SET is_named = excluded.is_named;
 
--- The lock waits for a deploy that is switching one of these subjects off, which is then undone.
+    UPDATE acemq.deploy_schema d SET still_taken = '{}'
+    WHERE d.subject = $2 AND d.deploy = this AND still_taken IS DISTINCT FROM '{}';
+$$;
+COMMENT ON FUNCTION acemq._set_named IS 'internal: records that a file has gained or lost versions of a subject';
+
 CREATE OR REPLACE FUNCTION acemq._take_schemas(this text) RETURNS void
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-DECLARE
-    named record;
-BEGIN
-    FOR named IN
-        SELECT * FROM (
-            SELECT name::jsonb ->> 0, (name::jsonb ->> 1)::integer,
-                   min((before ->> 'checked_up_to')::integer) OVER (PARTITION BY name::jsonb ->> 0)
-            FROM acemq.deploy_item WHERE deploy = this AND kind = 'schema' AND is_named
-        ) AS n (subject, version, checked_up_to)
-        WHERE NOT EXISTS (SELECT FROM acemq.deploy_schema d WHERE d.deploy = this AND d.is_named
-                          AND d.subject = n.subject AND d.version = n.version)
-    LOOP
-        PERFORM acemq._schema_lock();
-        INSERT INTO acemq.deploy_schema AS d
-        VALUES (named.subject, this, named.version, true, nullif(named.checked_up_to, 0))
-        ON CONFLICT ON CONSTRAINT deploy_schema_pkey
-        DO UPDATE SET is_named = true, checked_up_to = least(d.checked_up_to, excluded.checked_up_to);
-        PERFORM acemq._schema_restore_checks(named.subject COLLATE "default")
-        WHERE NOT acemq._schema_is_checked(named.subject COLLATE "default");
-    END LOOP;
-END
+    SELECT acemq._set_named(this, subject COLLATE "default", array_agg(version), true)
+    FROM (SELECT subject COLLATE "C", version FROM acemq._named_schemas(this)
+          EXCEPT SELECT subject, version FROM acemq.deploy_schema WHERE deploy = this AND is_named) added
+    GROUP BY subject
 $$;
-COMMENT ON FUNCTION acemq._take_schemas IS 'internal: records the JSON versions that the open deploy has named';
+COMMENT ON FUNCTION acemq._take_schemas IS 'internal: records the JSON versions that the open deploy has registered';
 
--- A renamed deploy will not run again to omit them.  The versions that it has dropped stay dropped.
+-- A renamed deploy will not run again to omit them.  The subjects that it has omitted stay omitted.
 CREATE OR REPLACE FUNCTION acemq._inherit_schemas(this text, former text) RETURNS void
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    INSERT INTO acemq.deploy_schema
-    SELECT subject, this, version, false, checked_up_to FROM acemq.deploy_schema
-    WHERE deploy = former AND subject IN (SELECT subject COLLATE "C" FROM acemq._named_schemas(this))
-    ON CONFLICT DO NOTHING;
-
     UPDATE acemq.deploy_schema SET is_named = false
     WHERE deploy = former AND is_named
-      AND subject IN (SELECT subject COLLATE "C" FROM acemq._named_schemas(this))
+      AND subject IN (SELECT subject COLLATE "C" FROM acemq._named_schemas(this));
+
+    UPDATE acemq.deploy_schema d SET deploy = this
+    WHERE deploy = former
+      AND NOT EXISTS (SELECT FROM acemq.deploy_schema n
+                      WHERE (n.subject, n.deploy) = (d.subject, former) AND n.is_named
+                         OR (n.subject, n.deploy, n.version) = (d.subject, this, d.version));
 $$;
 COMMENT ON FUNCTION acemq._inherit_schemas IS
     'internal: takes the subjects of the open deploy away from its former name';
 
--- The validators stay without refusing anything if a guard needs the hosts to know the subject, or
--- if instances that still send a breaking version need its header acemq-oldest-reader.
-CREATE OR REPLACE FUNCTION acemq._omit_subject(this text, subject text, OUT action text, OUT detail text)
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    guards constant record := acemq._activate_guards(this, subject);
-    other text;
-    was_checked boolean;
-BEGIN
-    SELECT min(deploy) FILTER (WHERE is_named), count(checked_up_to) > 0 INTO other, was_checked
-    FROM acemq.deploy_schema d WHERE d.subject = $2;
-    IF other IS NOT NULL THEN
-        action := 'kept';
-        detail := format('deploy "%s" names it too', other);
-    ELSIF was_checked THEN
-        action := 'kept';
-        detail := 'it was checked before a deploy named it';
-    ELSE
-        IF EXISTS (SELECT FROM acemq.schema_guard g WHERE g.subject = $2 AND g.is_active)
-           OR EXISTS (SELECT FROM acemq.validator_detail v
-                      WHERE v.subject = $2 AND v.oldest_reader IS NOT NULL) THEN
-            PERFORM acemq._schema_suspend_checks(subject);
-        ELSE
-            PERFORM acemq._schema_stop_checks(subject);
-        END IF;
-        action := 'removed';
-        detail := 'its payloads are no longer checked, but its versions stay in the registry';
-    END IF;
+-- ---- versions that a file omits ----
 
-    IF guards.note IS NOT NULL THEN
-        action := CASE WHEN guards.is_by_route THEN action ELSE 'changed' END;
-        detail := format('%s; %s', detail, guards.note);
-    ELSIF was_checked AND other IS NULL THEN
-        detail := format('%s; to end that, run %s', detail, acemq._stop_check_statement(subject));
-    END IF;
-END
-$$;
-COMMENT ON FUNCTION acemq._omit_subject IS
-    'internal: decides what is still checked of a subject that a deploy no longer names at all';
-
--- These are rows of the result and no warnings, because a warning would fail the rollback.
+-- An omitted version is only a row of the result, so that its rollback passes.
 --
 -- Generated schemas change no line of the definitions file, so two releases may have the same version.
 -- A repetition may therefore come from an old instance, and withdraws nothing.
@@ -130,6 +73,7 @@ DECLARE
     repeated constant bigint := (SELECT version FROM acemq.deploy_version v
                                  WHERE v.name = this AND kept_sagas IS NOT NULL);
     omitted record;
+    withdrawn text[] := '{}';
 BEGIN
     kind := 'schema';
     FOR omitted IN
@@ -151,24 +95,82 @@ BEGIN
             CONTINUE;
         END IF;
 
-        PERFORM acemq._schema_lock();
-        UPDATE acemq.deploy_schema SET is_named = false
-        WHERE subject = omitted.subject AND deploy = this AND version = ANY (omitted.versions);
+        PERFORM acemq._set_named(this, name, omitted.versions, false);
         CONTINUE WHEN omitted.newest > omitted.highest;
 
         IF omitted.newest IS NULL THEN
-            SELECT * INTO action, detail FROM acemq._omit_subject(this, name);
+            withdrawn := withdrawn || name;
+            action := CASE WHEN acemq._schema_is_checked(name) THEN 'kept' ELSE 'removed' END;
+            detail := acemq._omitted_subject_note(this, name);
         ELSE
             action := 'changed';
             detail := format(
-                'version from %s to %s; newer messages%s become dead letters for this deploy''s '
-                'consumers, or stop an ordered one', omitted.highest, omitted.newest,
+                'version from %s to %s; newer messages%s wait for this deploy''s consumers',
+                omitted.highest, omitted.newest,
                 CASE WHEN acemq._level_is_forward(acemq._schema_level(name))
                      THEN format(' that version %s cannot read', omitted.newest) END);
         END IF;
         RETURN NEXT;
     END LOOP;
+    PERFORM acemq._warn_of_omitted_schemas(this, withdrawn);
 END
 $$;
 COMMENT ON FUNCTION acemq._omit_schemas IS
-    'internal: withdraws the JSON versions that the open deploy no longer names, and lists the effects';
+    'internal: withdraws the JSON versions that the open deploy no longer registers, and lists the effects';
+
+CREATE OR REPLACE FUNCTION acemq._omitted_subject_note(this text, subject text) RETURNS text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT concat(
+        CASE WHEN other IS NULL THEN 'its payloads are no longer checked'
+             WHEN other = '' THEN 'a migration has registered it too'
+             ELSE format('deploy "%s" registers it too', other) END,
+        CASE WHEN NOT EXISTS (SELECT FROM acemq.consumer WHERE deploy = this) THEN NULL
+             WHEN migrated > 0 THEN format('; this deploy''s consumers know no version above %s', migrated)
+             ELSE '; its messages wait for this deploy''s consumers' END)
+    FROM (SELECT max(deploy), max(version) FILTER (WHERE deploy = '')
+          FROM acemq.deploy_schema d WHERE d.subject = $2 AND is_named) AS named (other, migrated)
+$$;
+COMMENT ON FUNCTION acemq._omitted_subject_note IS
+    'internal: what it means that a file omits a whole subject, for the result of a deploy';
+
+-- ---- ending the check on purpose ----
+
+CREATE OR REPLACE FUNCTION acemq._forget_subject(deploy text, subject text) RETURNS void
+    LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    WITH forgotten AS (
+        DELETE FROM acemq.deploy_schema d WHERE d.subject = $2 AND d.deploy = $1 RETURNING version)
+    INSERT INTO acemq.deploy_schema (subject, deploy, version, is_named, still_taken)
+    SELECT $2, '', version, false, '{}' FROM forgotten ON CONFLICT DO NOTHING
+$$;
+COMMENT ON FUNCTION acemq._forget_subject IS
+    'internal: lets the consumers of a deploy take a subject as if it had never registered that';
+
+-- In a deploy it speaks only for that one, because the line may stay in the file while another deploy
+-- is rolled back.  Otherwise it speaks for all that omit the subject.
+CREATE OR REPLACE FUNCTION acemq.schema_stop_check(subject text) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+    this constant text := (acemq._open_deploy()).name;
+BEGIN
+    PERFORM acemq._require_text('subject', subject, 255);
+    PERFORM acemq._schema_lock();
+    PERFORM acemq._forget_subject(d.deploy COLLATE "default", $1 COLLATE "default")
+    FROM acemq.deploy_schema d WHERE d.subject = $1 COLLATE "C" AND d.deploy <> ''
+    GROUP BY d.deploy HAVING coalesce(d.deploy = this COLLATE "C", NOT bool_or(d.is_named));
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+
+    -- The consumers of another deploy may rely on the versions of the migrations.
+    IF NOT EXISTS (SELECT FROM acemq.deploy_schema d WHERE d.subject = $1 COLLATE "C" AND d.deploy <> '') THEN
+        UPDATE acemq.deploy_schema d SET is_named = false WHERE d.subject = $1 COLLATE "C" AND d.is_named;
+    END IF;
+    RETURN true;
+END
+$$;
+COMMENT ON FUNCTION acemq.schema_stop_check IS
+    'says that a file omits the schemas of a subject on purpose, so that its consumers take those '
+    'messages. Returns false if that changes nothing';

@@ -48,8 +48,9 @@ DECLARE
     other record;
     is_renamed boolean;
 BEGIN
-    PERFORM acemq._take_schemas(this);
-    FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this AND is_named AND kind <> 'schema' ORDER BY kind, name LOOP
+    PERFORM acemq._take_schemas(this), acemq._take_deferrals(this);
+    FOR item IN SELECT * FROM acemq.deploy_item WHERE deploy = this AND is_named AND kind NOT IN ('schema', 'deferral')
+                ORDER BY kind, name LOOP
         SELECT deploy, definition INTO owner, after FROM acemq._deployable WHERE kind = item.kind AND name = item.name;
         CONTINUE WHEN NOT FOUND OR owner = this;
         PERFORM acemq._set_owner(item, this);

@@ -1,5 +1,5 @@
 -- Versions of a deploy, which keep an old instance that restarts from rolling the definitions back.
--- Only the transaction that has locked a name's row of acemq.deploy writes its version.
+-- Only the transaction that has _deploy_lock() writes a version.
 
 CREATE OR REPLACE FUNCTION acemq.deploy_try_begin(name text, version bigint) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -12,8 +12,9 @@ BEGIN
     -- An instance that is already known to be old takes no lock, so it neither waits nor gets 40001.
     SELECT * INTO stored FROM acemq.deploy_version v WHERE v.name = name COLLATE "C" AND v.version > version;
     IF NOT FOUND THEN
+        PERFORM acemq._deploy_lock();
         INSERT INTO acemq.deploy VALUES (name, NULL, now(), false)
-        ON CONFLICT ON CONSTRAINT deploy_pkey DO UPDATE SET is_ending = false WHERE false; -- only locks
+        ON CONFLICT ON CONSTRAINT deploy_pkey DO UPDATE SET is_ending = false WHERE false; -- fails if the snapshot is old
         SELECT * INTO stored FROM acemq.deploy_version v WHERE v.name = name COLLATE "C";
     END IF;
     IF stored.version > version THEN

@@ -138,6 +138,20 @@ $$;
 COMMENT ON FUNCTION acemq._lost_bindings IS
     'internal: the bindings that the open deploy has removed, and not moved with their consumer';
 
+CREATE OR REPLACE FUNCTION acemq._added_bindings(deploy text, successions jsonb) RETURNS SETOF jsonb
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    SELECT DISTINCT definition FROM acemq.deploy_item i JOIN acemq.declaration d USING (kind, name)
+    LEFT JOIN acemq.consumer c ON c.queue = definition ->> 'queue'
+    WHERE i.deploy = $1 AND kind = 'binding' AND before IS NULL AND definition @> '{"bound": true}'
+      AND NOT EXISTS (
+          SELECT FROM acemq.deploy_item o, jsonb_array_elements(successions -> c.name -> 'was') old
+          WHERE o.deploy = $1 AND o.kind = 'binding' AND o.before IS NOT NULL
+            AND o.name = acemq._binding_name(definition || jsonb_build_object('queue', old -> 'queue')))
+$$;
+COMMENT ON FUNCTION acemq._added_bindings IS
+    'internal: the bindings that the open deploy has added, and not only moved with their consumer';
+
 -- The new binding is made before the old one is removed, so a few messages reach both queues.  And
 -- the first consumer may still have older messages of the kind that the second one gets now.
 CREATE OR REPLACE FUNCTION acemq._warn_of_splits(deploy text, successions jsonb) RETURNS void
@@ -151,17 +165,7 @@ BEGIN
         WITH lost AS MATERIALIZED (SELECT * FROM acemq._lost_bindings(deploy, successions)
                                    WHERE reader IS NOT NULL),
         added AS MATERIALIZED (
-            SELECT definition FROM acemq.deploy_item i JOIN acemq.declaration d USING (kind, name)
-            JOIN acemq.consumer c ON c.queue = definition ->> 'queue'
-            WHERE i.deploy = $1 AND kind = 'binding' AND before IS NULL
-              AND definition @> '{"bound": true}' AND EXISTS (TABLE lost)
-              -- It has only moved with its consumer.
-              AND NOT EXISTS (
-                  SELECT
-                  FROM acemq.deploy_item o, jsonb_array_elements(successions -> c.name -> 'was') old
-                  WHERE o.deploy = $1 AND o.kind = 'binding' AND o.before IS NOT NULL
-                    AND o.name = acemq._binding_name(
-                        definition || jsonb_build_object('queue', old -> 'queue'))))
+            SELECT acemq._added_bindings(deploy, successions) WHERE EXISTS (TABLE lost))
         SELECT DISTINCT giver, taker, old_handler, one ->> 'queue' AS queue
         FROM acemq._overlapping(ARRAY(SELECT binding FROM lost), ARRAY(TABLE added))
         JOIN lost ON binding = one

@@ -1,8 +1,8 @@
 -- Choosing the JSON schema that a payload is checked against.
 --
--- Registering compiles a schema into a row of acemq.schema_validator, and a subject is checked while it
--- has such rows with their fingerprints.  A payload that its validator accepts needs nothing else.  Before
--- one is refused, the registry itself is asked, since a library may have written or deleted rows there.
+-- Registering compiles a schema into a row of acemq.schema_validator.  A payload that its validator
+-- accepts needs nothing else.  Before one is refused, the registry itself is asked, since a library may
+-- have written or deleted rows there, and so is acemq.deploy_schema: see deploy_schemas.sql.
 
 CREATE OR REPLACE FUNCTION acemq._is_json_schema(format text) RETURNS boolean LANGUAGE sql IMMUTABLE
 AS $$ SELECT translate(lower(format COLLATE "C"), '-_ ', '') = 'jsonschema' $$;
@@ -28,71 +28,77 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._schema_start_check IS 'internal: brings the validator of a version up to date';
 
-CREATE OR REPLACE FUNCTION acemq._schema_stop_checks(subject text) RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-    DELETE FROM acemq.schema_validator v WHERE v.subject = $1;
-    DELETE FROM acemq.validator_detail v WHERE v.subject = $1;
-END $$;
-COMMENT ON FUNCTION acemq._schema_stop_checks IS 'internal: lets all messages of a subject pass';
-
--- Without its fingerprint, a validator matches no row of the registry, and so refuses nothing.
-CREATE OR REPLACE FUNCTION acemq._schema_suspend_checks(subject text) RETURNS void LANGUAGE sql
-AS $$ UPDATE acemq.schema_validator v SET fingerprint = '' WHERE v.subject = $1 $$;
-COMMENT ON FUNCTION acemq._schema_suspend_checks IS
-    'internal: lets all payloads of a subject pass, but keeps its validators';
-
 CREATE OR REPLACE FUNCTION acemq._schema_is_checked(subject text) RETURNS boolean LANGUAGE plpgsql STABLE
 AS $$
 BEGIN
-    RETURN EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = $1 AND v.fingerprint <> '');
+    RETURN (SELECT bool_or(d.is_named) FROM acemq.deploy_schema d WHERE d.subject = $1) IS NOT FALSE;
 END $$;
-COMMENT ON FUNCTION acemq._schema_is_checked IS 'internal: whether a subject has validators that are in force';
+COMMENT ON FUNCTION acemq._schema_is_checked IS
+    'internal: false once all deploys that have registered a subject omit it';
 
-CREATE OR REPLACE FUNCTION acemq._schema_restore_checks(subject text) RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-    PERFORM acemq._schema_start_check(s, false) FROM acemq._current_schemas($1) s
-    WHERE acemq._is_json_schema(s.format);
-END $$;
-COMMENT ON FUNCTION acemq._schema_restore_checks IS 'internal: puts all JSON versions of a subject in force';
-
--- A file that is rolled back may name a row that has been corrected since.  The correction stays in force.
-CREATE OR REPLACE FUNCTION acemq._schema_check_version(subject text, version integer, must_compile boolean)
-    RETURNS void LANGUAGE plpgsql
+-- The version 0 only switches the check on, and lets no consumer take anything.  A known version is not
+-- written again, so that its registration waits for nobody.
+CREATE OR REPLACE FUNCTION acemq._note_migrated_version(subject text, version integer) RETURNS void
+    LANGUAGE plpgsql
 AS $$
-DECLARE
-    was_stopped constant boolean := EXISTS (SELECT FROM acemq.deploy_schema d WHERE d.subject = $1)
-                                    AND NOT acemq._schema_is_checked(subject);
 BEGIN
-    PERFORM acemq._schema_start_check(s, must_compile) FROM acemq._current_schemas(subject) s
-    WHERE s.schema_version = version AND acemq._is_json_schema(s.format);
-    IF was_stopped THEN
-        PERFORM acemq._schema_restore_checks(subject);
+    IF EXISTS (SELECT FROM acemq.deploy_schema d
+               WHERE (d.subject, d.deploy, d.version) = ($1, '', $2) AND d.is_named) THEN
+        RETURN;
+    END IF;
+    BEGIN
+        INSERT INTO acemq.deploy_schema (subject, deploy, version, is_named, still_taken)
+        VALUES ($1, '', $2, true, '{}')
+        ON CONFLICT ON CONSTRAINT deploy_schema_pkey DO UPDATE SET is_named = true;
+    EXCEPTION WHEN serialization_failure THEN
+        NULL;  -- Another transaction has done this since our snapshot.
+    END;
+END $$;
+COMMENT ON FUNCTION acemq._note_migrated_version IS 'internal: records a registration outside a deploy';
+
+CREATE OR REPLACE FUNCTION acemq._note_registration(subject text, version integer) RETURNS void
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    IF (acemq._open_deploy()).name IS NOT NULL THEN
+        PERFORM acemq._deploy_note('schema', jsonb_build_array(subject, version)::text);
+    ELSIF NOT EXISTS (SELECT FROM acemq.deploy_schema d
+                      WHERE d.subject = $1 AND d.version = $2 AND d.deploy <> '') THEN
+        PERFORM acemq._note_migrated_version(subject, version);
+    ELSIF NOT acemq._schema_is_checked(subject) THEN
+        PERFORM acemq._note_migrated_version(subject, 0);
     END IF;
 END $$;
-COMMENT ON FUNCTION acemq._schema_check_version IS
-    'internal: starts the check of a version, and restores those of its subject if a deploy has stopped them';
+COMMENT ON FUNCTION acemq._note_registration IS
+    'internal: records who has registered a JSON version.  One that a deploy has brought stays that deploy''s';
 
 -- Every call that registers or imports ends here, also for a known definition.  So one that was stored
--- without a validator gets it then.
+-- without a validator gets it then.  So do the other versions of a subject whose check was off, because
+-- releases before 4.0.0 removed their validators.
 CREATE OR REPLACE FUNCTION acemq._schema_enforce(entry acemq.schema_registry, must_compile boolean)
     RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off
 AS $$
+DECLARE
+    own_subject constant text := entry.subject;
 BEGIN
     IF NOT acemq._is_json_schema(entry.format) OR current_setting('transaction_read_only')::boolean THEN
         RETURN;
-    END IF;
-    IF pg_current_xact_id_if_assigned() IS NOT NULL THEN  -- as in any deploy
-        PERFORM acemq._deploy_note('schema', jsonb_build_array(entry.subject, entry.schema_version)::text
-                                             COLLATE "default");
     END IF;
     IF NOT acemq._validator_is_current(entry)
        OR NOT EXISTS (SELECT FROM acemq.validator_detail
                       WHERE subject = entry.subject AND version = entry.schema_version
                         AND entry.id = ANY (compared_with)) THEN
-        PERFORM acemq._schema_check_version(entry.subject::text COLLATE "default", entry.schema_version,
-                                            must_compile);
+        -- A file that is rolled back may have a row that was corrected since.  The correction stays.
+        PERFORM acemq._schema_start_check(s, must_compile) FROM acemq._current_schemas(own_subject) s
+        WHERE s.schema_version = entry.schema_version AND acemq._is_json_schema(s.format);
     END IF;
+    IF NOT acemq._schema_is_checked(own_subject) THEN
+        PERFORM acemq._schema_start_check(s, false) FROM acemq._current_schemas(own_subject) s
+        WHERE acemq._is_json_schema(s.format) AND s.fingerprint COLLATE "C" NOT IN (
+            SELECT fingerprint FROM acemq.schema_validator WHERE subject = own_subject);
+    END IF;
+    PERFORM acemq._note_registration(own_subject, entry.schema_version);
 END $$;
 COMMENT ON FUNCTION acemq._schema_enforce IS 'internal: has messages checked against a JSON schema';
 
@@ -103,11 +109,13 @@ AS $$ SELECT level IN ('forward', 'forward_transitive', 'full', 'full_transitive
 COMMENT ON FUNCTION acemq._level_is_forward IS
     'internal: whether a level promises that a reader takes the data of the next version';
 
--- It is the message's own version, if that is known.  A receiver at a forward level takes a newer one as
--- the latest that it knows, unless the sender or its own registry has found that this cannot read it.
+-- It is the message's own version, if that is known.  A receiver checks a missing one against the next
+-- higher.  At a forward level it takes a newer one as the latest that it knows, unless the sender or its
+-- own registry has found that this cannot read it.
 --
 --   nearest_named   the result of _nearest_named().  If it is higher than the message's version, it is
---                   chosen.  If it is lower, the versions above it that any deploy has named are unknown
+--                   chosen.  If it is lower, the versions above it that any deploy has had are unknown.
+--                   If it is 0, all are
 --   oldest_reader   the header acemq-oldest-reader
 --
 -- `chosen` is null if there is no such version, and `reason` then continues the error's sentence.
@@ -119,16 +127,32 @@ CREATE OR REPLACE FUNCTION acemq._schema_choice(
 AS $$
 #variable_conflict use_variable
 DECLARE
-    wanted constant integer := greatest(version, nearest_named);
+    is_registered boolean;
+    next_lower integer;
+    next_higher integer;
+    wanted integer;
     s record;
     is_hidden boolean := false;
 BEGIN
+    IF nearest_named = 0 THEN
+        is_enforced := true;
+        reason := ', since the deploy no longer registers that subject';
+        RETURN;
+    ELSIF is_received THEN
+        SELECT bool_or(r.schema_version = version),
+               max(r.schema_version) FILTER (WHERE r.schema_version < version),
+               min(r.schema_version) FILTER (WHERE r.schema_version > version AND acemq._is_json_schema(r.format))
+        INTO is_registered, next_lower, next_higher FROM acemq.schema_versions(subject) r;
+    END IF;
+    wanted := greatest(version, coalesce(nearest_named, CASE WHEN NOT is_registered THEN next_higher END));
+
     is_enforced := false;
     FOR s IN
         SELECT r.id, r.schema_version, v.is_stored IS TRUE AS is_stored, v.oldest,
                r.schema_version > nearest_named AND EXISTS (
                    SELECT FROM acemq.deploy_schema d
-                   WHERE d.subject = r.subject AND d.version = r.schema_version) AS is_unknown
+                   WHERE d.subject = r.subject AND d.version = r.schema_version
+                     AND NOT (d.deploy = '' AND d.is_named)) AS is_unknown
         FROM acemq.schema_versions(subject) r LEFT JOIN LATERAL (
             SELECT true, v.oldest_reader FROM acemq._validators() v
             WHERE (v.subject, v.version, v.fingerprint) = (r.subject, r.schema_version, r.fingerprint)
@@ -146,11 +170,18 @@ BEGIN
         END IF;
         EXIT WHEN is_enforced AND chosen IS NOT NULL;
     END LOOP;
-    IF chosen = wanted THEN
+    is_enforced := is_enforced AND acemq._schema_is_checked(subject);
+
+    IF chosen = wanted AND chosen > version AND NOT is_registered AND oldest_reader > next_lower THEN
+        -- The missing version broke with our lower one, and our higher one may have gone back on that.
+        reason := format(', which version %s cannot read', next_lower);
+        chosen := NULL;
+    ELSIF chosen = wanted THEN
         RETURN;
     ELSIF (is_received AND chosen < version
            AND acemq._level_is_forward(acemq._schema_level(subject))) IS NOT TRUE THEN
-        reason := CASE WHEN is_hidden THEN format(', since the deploy names none above %s', nearest_named) END;
+        reason := CASE WHEN is_hidden
+                       THEN format(', since the deploy registers none above %s', nearest_named) END;
         chosen := NULL;
     ELSIF oldest_reader > chosen THEN
         reason := format(', and only version %s or later can read it', oldest_reader);
@@ -160,7 +191,7 @@ END $$;
 COMMENT ON FUNCTION acemq._schema_choice IS 'internal: the version that a message is checked against';
 
 -- Without `needs_validator`, a schema that has not been registered again is compiled for this one
--- payload.  _has_awaited_version() reads the errors for an unknown version.
+-- payload.
 CREATE OR REPLACE FUNCTION acemq._schema_verdict(
     subject text, version integer, payload jsonb, is_received boolean, needs_validator boolean,
     nearest_named integer, oldest_reader bigint)
@@ -168,7 +199,7 @@ CREATE OR REPLACE FUNCTION acemq._schema_verdict(
 AS $$
 DECLARE
     choice constant record := acemq._schema_choice(subject, version, is_received, nearest_named, oldest_reader);
-    unknown constant text := format('subject "%s" %s %s', subject, acemq._error_text('unknown_version'), version);
+    unknown constant text := format('subject "%s" has no JSON schema of version %s', subject, version);
     validator acemq._validator;
     entry acemq.schema_registry;
     refusal acemq._refusal;

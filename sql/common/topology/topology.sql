@@ -157,6 +157,25 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._other_spellings IS 'internal: the other binds, or unbinds, that are the same binding to the broker';
 
+-- An unbind that stays in a file runs in every deploy, also after another service has made that binding.
+CREATE OR REPLACE FUNCTION acemq._warn_of_foreign_unbind(name text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    this constant acemq.deploy := acemq._open_deploy();
+BEGIN
+    IF this.name IS NULL OR this.is_ending THEN
+        RETURN;
+    END IF;
+    PERFORM acemq._warn(format('the file unbinds "%s", which deploy "%s" binds', $1, min(deploy)),
+                        'If the unbind is left from an earlier release, delete it.  Otherwise remove the '
+                        'binding from that deploy''s file first.')
+    FROM (SELECT d.deploy FROM acemq.declaration d WHERE d.kind = 'binding' AND d.name = $1
+          UNION ALL
+          SELECT c.deploy FROM acemq.deploy_claim c JOIN acemq.declaration d USING (kind, name)
+          WHERE c.kind = 'binding' AND c.name = $1 AND d.deploy IS NOT NULL) binders
+    WHERE deploy <> this.name HAVING count(*) > 0;
+END $$;
+COMMENT ON FUNCTION acemq._warn_of_foreign_unbind IS 'internal: warns if a file removes a binding of another deploy';
+
 CREATE OR REPLACE FUNCTION acemq._declare_binding(
     target text, source text, routing_key text, arguments jsonb, bound boolean, to_exchange boolean
 ) RETURNS void LANGUAGE plpgsql AS $$
@@ -176,6 +195,7 @@ BEGIN
         DELETE FROM acemq.declaration WHERE kind = 'binding' AND name = acemq._binding_name(binding);
         RETURN;
     END IF;
+    PERFORM acemq._warn_of_foreign_unbind(acemq._binding_name(binding)) WHERE NOT bound;
     PERFORM acemq._undo_stand_ins() WHERE has_stand_in;
     PERFORM acemq._declare('binding', acemq._binding_name(binding), binding);
     PERFORM acemq._make_stand_ins() WHERE has_stand_in;

@@ -4,7 +4,7 @@ CREATE OR REPLACE FUNCTION acemq._restore_resumed() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM acemq._warn_without_definitions();
+    PERFORM acemq._warn_without_definitions(), acemq._carry_over_schemas();
     RETURN NULL;
 END
 $$;

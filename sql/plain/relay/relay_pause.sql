@@ -16,6 +16,7 @@ AS $$
 BEGIN
     PERFORM acemq._close_to_public();
     PERFORM acemq._warn_without_definitions() FROM acemq._fence() WHERE fenced;
+    PERFORM acemq._carry_over_schemas();
     PERFORM acemq._disown_heartbeats() FROM acemq._fence() WHERE fenced;
     -- Our own row is updated in place, so that a call that waits for it still finds it.
     DELETE FROM acemq.identity
