@@ -3,6 +3,7 @@
 import pytest
 
 from cluster import fetch
+from failures import error_of
 from upgrades import upgrading
 
 TOPOLOGY = ["declare_exchange('e')", "declare_queue('q')", "bind('q', 'e', 'a')", "bind('q', 'e', 'b')"]
@@ -26,15 +27,15 @@ def test_a_deploy_that_0_7_0_took_for_renamed_gets_nothing_back(own_cluster, ins
         db.sql("SET acemq.deploy_strict = on")
         for earlier in "", deploy("new", *TOPOLOGY, CONSUMER):
             rest = [CONSUMER] if earlier else []
-            assert db.sql(f"BEGIN; {earlier} {deploy('new', *TOPOLOGY[:-1], *rest)}") == [("removed", "e -> q (b)")]
+            assert db.sql(f"BEGIN; {earlier} SET LOCAL acemq.deploy_strict = off;"
+                          + deploy("new", *TOPOLOGY[:-1], *rest)) == [("removed", "e -> q (b)")]
             db.sql("ROLLBACK")
         assert [action for action, _ in db.sql(deploy("new"))] == ["removed"] * 4
 
 
 @pytest.mark.long_only
 @pytest.mark.both_installs
-def test_the_schemas_that_2_1_0_has_named_are_rolled_back_as_far_as_it_knew_them(own_cluster, install):
-    """It did not record that the subject b came with its binding, but it knew that version 2 of a is breaking."""
+def test_the_schemas_that_2_1_0_has_registered_are_rolled_back_by_the_same_rule(own_cluster, install):
     schemas = [f"""schema_register_as('{subject}', {version}, 'json-schema', '{{"required": ["{field}"]}}')"""
                for subject, version, field in [("a", 1, "cents"), ("a", 2, "euros"), ("b", 1, "euros")]]
     with upgrading(own_cluster, install, "2.1.0") as (db, connection, upgrade):
@@ -43,4 +44,8 @@ def test_the_schemas_that_2_1_0_has_named_are_rolled_back_as_far_as_it_knew_them
         db.sql(deploy("shop", *schemas, *TOPOLOGY, CONSUMER))
         fetch(connection, upgrade)
         assert db.sql(deploy("shop", *schemas, *TOPOLOGY, CONSUMER)) == []
-        assert db.sql(deploy("shop", *TOPOLOGY, CONSUMER)) == [("changed", "a"), ("removed", "b")]
+        deferrals = ["consumer_defer('c', 'a')", "consumer_defer('c', 'b')"]
+        error = error_of(db.sql, deploy("shop", *TOPOLOGY, CONSUMER))
+        assert all(line in error.pgerror for line in deferrals)
+        assert db.sql(deploy("shop", *TOPOLOGY, CONSUMER, *deferrals)) == [
+            ("changed", "c"), ("removed", "a"), ("removed", "b")]
