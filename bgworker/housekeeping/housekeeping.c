@@ -201,7 +201,7 @@ purge(void *arg)
 	Oid table = OidIsValid(schema) ? get_relname_relid("idempotency", schema) : InvalidOid;
 	Oid expiry;
 
-	retention_look_for_results();
+	retention_look_for_rows();
 	if (!OidIsValid(table) || !ConditionalLockRelationOid(table, RowExclusiveLock) ||
 	    get_relname_relid("idempotency", schema) != table)
 		return;

@@ -4,7 +4,7 @@
  *
  * sql/common/relay/retention.sql does the deleting, for acemq-relay too.  While it has
  * more to do, it gets a fifth of the worker's time.  With the default settings
- * it is called only if idempotency keys have results.
+ * it is called only if idempotency keys have results, or a repair was recorded.
  */
 #include "retention.h"
 
@@ -14,9 +14,15 @@
 #include "process/db.h"
 #include "shmem/shmem.h"
 
+#include "access/table.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_type.h"
+#include "storage/bufmgr.h"
+#include "storage/lmgr.h"
 #include "utils/builtins.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/rel.h"
 #include "utils/timestamp.h"
 
 #define IDLE_PAUSE     (10 * USECS_PER_SEC)
@@ -32,18 +38,37 @@ typedef struct Progress
 static Progress committed;
 static TimestampTz next_at;
 static bool has_results;
+static bool has_repairs;
+
+/* The table is missing until the extension has been updated. */
+static bool
+repairs_may_exist(void)
+{
+	Oid id = get_relname_relid("repair", get_namespace_oid(ACEMQ_SCHEMA, true));
+	Relation table;
+	bool has_pages;
+
+	if (!OidIsValid(id))
+		return false;
+	if (!ConditionalLockRelationOid(id, AccessShareLock) || (table = try_table_open(id, NoLock)) == NULL)
+		return has_repairs;
+	has_pages = table->rd_rel->relkind == RELKIND_RELATION && RelationGetNumberOfBlocks(table) > 0;
+	table_close(table, NoLock);
+	return has_pages;
+}
 
 void
-retention_look_for_results(void)
+retention_look_for_rows(void)
 {
 	has_results = results_may_exist();
+	has_repairs = repairs_may_exist();
 }
 
 static bool
 keeps_everything(void)
 {
 	return acemq_saga_retention < 0 && acemq_dead_letter_retention < 0 && acemq_claim_check_retention < 0 &&
-	       !has_results;
+	       !has_results && (acemq_repair_retention < 0 || !has_repairs);
 }
 
 TimestampTz

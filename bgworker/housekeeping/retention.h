@@ -12,8 +12,8 @@
 /* Delete one batch of each kind, if it is time. */
 extern void retention_step(void);
 
-/* Note whether idempotency keys have results, which must be purged too.  Call it in a transaction. */
-extern void retention_look_for_results(void);
+/* Note whether there are results of idempotency keys or records of repairs, to be purged too.  Call it in a transaction. */
+extern void retention_look_for_rows(void);
 
 /* DT_NOEND while everything is kept. */
 extern TimestampTz retention_next_deadline(void);

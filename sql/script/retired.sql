@@ -32,6 +32,7 @@ AS $$
         '_declare_binding(text, text, text, jsonb, boolean)',
         '_deploy_warning(text, text)',
         '_endpoint_refusal(text, acemq.message, bytea)',
+        '_find_dead_letters(text)',
         '_guard_new_events(text, jsonb)',
         '_guard_refusal(text, integer, bigint, jsonb)',
         '_has_awaited_version(text, text)',

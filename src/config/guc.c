@@ -37,6 +37,7 @@ int acemq_outbox_retention = 0;
 int acemq_saga_retention = -1;
 int acemq_dead_letter_retention = -1;
 int acemq_claim_check_retention = -1;
+int acemq_repair_retention = 30 * 86400;
 int acemq_max_headers_size = 64;
 int acemq_idempotency_lease = 300000;
 int acemq_idempotency_retention = 86400;
@@ -103,6 +104,8 @@ static const IntSetting int_settings[] = {
      "How long the rows of acemq.dead_letters are kept; -1 keeps all."},
     {"acemq.claim_check_retention", &acemq_claim_check_retention, -1, S_PER_TEN_YEARS, GUC_UNIT_S, PGC_SUSET,
      "How long the payload of a claim check is kept after its message has left the outbox; -1 keeps all."},
+    {"acemq.repair_retention", &acemq_repair_retention, -1, S_PER_TEN_YEARS, GUC_UNIT_S, PGC_SUSET,
+     "How long the rows of acemq.repairs and the first bodies of corrected messages are kept; -1 keeps all."},
     {"acemq.max_body_size", &acemq_max_body_size, 1, ACEMQ_BODY_SIZE_LIMIT / 1024, GUC_UNIT_KB, PGC_SUSET,
      "Largest body outbox_add() accepts, and to which a compressed one is expanded."},
     {"acemq.max_payload_size", &acemq_max_payload_size, 1, 1024 * 1024, GUC_UNIT_KB, PGC_SUSET,

@@ -18,6 +18,7 @@ extern int acemq_retry_delay_max;       /* ms */
 extern int acemq_outbox_retention;      /* s */
 extern int acemq_saga_retention;        /* s; -1 keeps all, as for the next two */
 extern int acemq_dead_letter_retention; /* s */
+extern int acemq_repair_retention;      /* s */
 extern int acemq_claim_check_retention; /* s */
 extern int acemq_max_headers_size;      /* kB */
 extern int acemq_idempotency_lease;     /* ms */

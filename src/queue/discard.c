@@ -8,6 +8,7 @@
  * logged before it is removed.
  */
 #include "queue_reader.h"
+#include "repair.h"
 #include "selection.h"
 
 #include "funcapi.h"
@@ -59,6 +60,8 @@ static void
 add_to_batch(Discard *discard, const BrokerDelivery *delivery, const Received *message)
 {
 	result_add_row(discard->fcinfo, message_value(message, NULL, discard->shown_queue, delivery->redelivered));
+	if (!discard->dry_run)
+		repair_record("discarded", discard->shown_queue, message);
 	if (discard->count > 0)
 		appendStringInfoString(&discard->ids, ", ");
 	if (message->id.data != NULL)

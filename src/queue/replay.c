@@ -9,6 +9,7 @@
  * runs, so an error in the filter duplicates nothing.
  */
 #include "queue_reader.h"
+#include "repair.h"
 #include "selection.h"
 
 #include "catalog/pg_type.h"
@@ -61,7 +62,8 @@ typedef struct Replay
 	const char *exchange;
 	const char *routing_key; /* NULL: each message's own */
 	Selection selection;
-	bytea *new_body; /* NULL: each message's own */
+	bytea *new_body;   /* NULL: each message's own */
+	Datum new_payload; /* that body as jsonb */
 	int64 max_messages;
 	TimestampTz deadline;
 	bool restart;
@@ -240,6 +242,8 @@ choose_batch(Replay *replay, Batch *batch)
 			broker_delivery_free(backend_link_conn(replay->link), delivery); /* it was only read ahead */
 		else if (chooses(replay, &message, delivery->redelivered))
 		{
+			if (replay->new_body != NULL)
+				repair_check(server_text(replay->routing_key), &message, replay->new_payload);
 			warn_without_first_key(replay, &message);
 			batch->deliveries[batch->count++] = delivery;
 			bytes += delivery->wanted;
@@ -391,6 +395,7 @@ publish_copy(Replay *replay, const BrokerDelivery *delivery, uint64 token)
 		copy.body = VARDATA_ANY(replay->new_body);
 		copy.body_len = VARSIZE_ANY_EXHDR(replay->new_body);
 		log_correction(replay);
+		repair_record("corrected", replay->shown_queue, &message);
 	}
 	else if (copy.properties.data == NULL)
 		copy.properties = delivery->properties;
@@ -617,6 +622,7 @@ acemq_resend(PG_FUNCTION_ARGS)
 	                 .routing_key = source_queue(queue),
 	                 .selection = {.ids = &id, .id_count = 1},
 	                 .new_body = PG_ARGISNULL(2) ? NULL : read_new_body(PG_GETARG_DATUM(2)),
+	                 .new_payload = PG_GETARG_DATUM(2),
 	                 .max_messages = 1,
 	                 .deadline = DT_NOEND,
 	                 .restart = true};

@@ -3,6 +3,15 @@
 -- A correction must pass the check that its consumer would make.  A type may have no schema, so the
 -- first body is kept too: see first_body.sql.
 
+CREATE OR REPLACE FUNCTION acemq._record_row_repair(role name, action text, d acemq.dead_letter)
+    RETURNS void LANGUAGE plpgsql
+AS $$
+BEGIN
+    PERFORM acemq._record_repair(role::text, action, d.consumer, d.queue, d.message_id, d.correlation_id,
+                                 d.type, coalesce(d.ordering_key, d.headers ->> 'ordering-key'));
+END $$;
+COMMENT ON FUNCTION acemq._record_row_repair IS 'internal: records the repair of a row of acemq.dead_letter';
+
 -- It has what a schema's check and an idempotency key can depend on, except for the AMQP properties.
 CREATE OR REPLACE FUNCTION acemq._row_message(d acemq.dead_letter, OUT m acemq.message)
     LANGUAGE plpgsql STABLE

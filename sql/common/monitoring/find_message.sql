@@ -1,6 +1,7 @@
 -- acemq.find_message(): what this database knows about one message.
 --
--- The outbox has no index for it, because one would slow down adding.
+-- The outbox has no index for it, because one would slow down adding.  find_stored.sql and
+-- find_related.sql have the other parts of the search.
 
 -- The table may have been transferred, so it is read through _find(), with the privileges of its owner.
 CREATE OR REPLACE FUNCTION acemq._find_rows(query text, table_name text) RETURNS jsonb
@@ -19,28 +20,10 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._find_rows IS 'internal: the rows of a query on one table, as a JSON array';
 
-CREATE OR REPLACE FUNCTION acemq._find_in_outbox(id text)
-RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp
-AS $$
-    SELECT message_id, state,
-           CASE WHEN state = 'scheduled' THEN greatest(not_before, ladder_due_at)
-                ELSE coalesce(published_at, retired_at, greatest(created_at, not_before)) END,
-           CASE exchange WHEN '' THEN 'queue ' || routing_key
-                         ELSE format('exchange %s, routing key %s', exchange, routing_key) END,
-           nullif(concat_ws('; ', 'the ladder delivers it at ' || ladder_due_at,
-                            'attempt ' || nullif(abs(attempts), 0) || ' failed: ' || last_error), '')
-    FROM jsonb_to_recordset(acemq._find_rows(format(
-             'SELECT message_id, exchange, routing_key, attempts, last_error, created_at, not_before, ladder_due_at, '
-             'retired_at, published_at FROM acemq.outbox WHERE %L IN (message_id, correlation_id)', id), 'outbox'))
-         AS o (message_id text, exchange text, routing_key text, attempts integer, last_error text, created_at timestamptz,
-               not_before timestamptz, ladder_due_at timestamptz, retired_at timestamptz, published_at timestamptz),
-         LATERAL (SELECT CASE WHEN published_at IS NOT NULL THEN 'sent'
-                              WHEN retired_at IS NOT NULL THEN 'retired'
-                              WHEN greatest(not_before, ladder_due_at) > statement_timestamp() THEN 'scheduled'
-                              ELSE 'waiting' END) AS s (state)
-$$;
-COMMENT ON FUNCTION acemq._find_in_outbox IS 'internal: the rows of find_message() that come from the outbox';
+-- See _discard_mark().
+CREATE OR REPLACE FUNCTION acemq._key_state(mark text) RETURNS text LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN starts_with(mark, 'discarded:') THEN 'discarded' ELSE 'handled' END;
+COMMENT ON FUNCTION acemq._key_state IS 'internal: what a confirmed idempotency key says of its message';
 
 CREATE OR REPLACE FUNCTION acemq._find_handled(ids text[])
 RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
@@ -52,37 +35,21 @@ AS $$
         FROM (SELECT idempotency_scope, name FROM acemq.consumer UNION ALL SELECT '', NULL) AS c (scope, name)
         GROUP BY scope)
     -- Each key is made and looked up in turn, and only in scopes that have keys.  A key that would be too long is a hash.
-    SELECT id, 'handled', recorded_at, place, 'idempotency key ' || key
+    SELECT id, acemq._key_state(claimed_by), recorded_at, place, 'idempotency key ' || key
     FROM jsonb_to_recordset(acemq._find_rows(format($q$
              WITH used AS MATERIALIZED (
                  SELECT prefix FROM unnest(%L::text[]) prefix
                  WHERE starts_with((SELECT min(message_id) FROM acemq.idempotency WHERE message_id >= prefix), prefix))
              SELECT id, prefix, k.* FROM used, unnest(%L::text[]) id, LATERAL (
-                 SELECT message_id AS key, recorded_at FROM acemq.idempotency
+                 SELECT message_id AS key, claimed_by, recorded_at FROM acemq.idempotency
                  WHERE state = 'CONFIRMED' AND message_id = prefix || CASE WHEN length(prefix || id) <= 255 THEN id
                                                                            ELSE encode(sha256(convert_to(id, 'UTF8')), 'hex') END
                  LIMIT 1) k
              $q$, ARRAY(SELECT prefix FROM scopes), ids), 'idempotency'))
-         AS confirmed (id text, prefix text, key text, recorded_at timestamptz)
+         AS confirmed (id text, prefix text, key text, claimed_by text, recorded_at timestamptz)
     JOIN scopes USING (prefix)
 $$;
 COMMENT ON FUNCTION acemq._find_handled IS 'internal: the rows of find_message() that come from idempotency keys';
-
-CREATE OR REPLACE FUNCTION acemq._find_dead_letters(id text)
-RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
-    LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
-AS $$
-    SELECT d.message_id, kind, failed_at, 'consumer ' || consumer, CASE
-        WHEN kind = 'held' THEN concat_ws('; ',
-            format('held message %s of the key "%s"', d.id, ordering_key), 'due at ' || due_at, error)
-        WHEN lane IS NOT NULL THEN format('dead letter %s holds the key "%s": %s', d.id, ordering_key, error)
-        ELSE format('dead letter %s: %s', d.id, error) END
-    FROM acemq.dead_letter d
-    WHERE d.message_id = $1 OR left(correlation_id, 100) = left($1, 100) AND correlation_id = $1
-       OR left(ordering_key, 100) = left($1, 100) AND ordering_key = $1
-$$;
-COMMENT ON FUNCTION acemq._find_dead_letters IS
-    'internal: the rows of find_message() that come from acemq.dead_letters and acemq.held_messages';
 
 -- A queue's message is named only by the problem, as core/verdict/stop.c has written that.
 CREATE OR REPLACE FUNCTION acemq._find_stops(id text)
@@ -98,27 +65,54 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._find_stops IS 'internal: the rows of find_message() for the consumers that have stopped at it';
 
-CREATE OR REPLACE FUNCTION acemq.find_message(id text)
-RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
+CREATE OR REPLACE FUNCTION acemq.find_message_rows(id text)
+RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text,
+               consumer text, ordering_key text, role text, view_name text, row_id bigint)
     LANGUAGE plpgsql ROWS 5 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET datestyle = ISO SET jit = off
 AS $$
+DECLARE
+    wanted constant text COLLATE "default" := id;
+    stored acemq._finding[];
+    ids text[] COLLATE "default";
 BEGIN
     IF id IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "id" must not be null',
-            HINT = 'Pass a message id, a correlation id or an ordered_by value.';
+            HINT = 'Pass a message id, a correlation id or an ordering key.';
     END IF;
+    stored := acemq._listed(ARRAY(SELECT f FROM acemq._find_in_outbox(wanted) f), wanted, 'outbox');
+    ids := ARRAY(SELECT s.message_id FROM unnest(stored) s WHERE s.message_id IS NOT NULL);
+    stored := stored
+        || acemq._listed(ARRAY(SELECT f FROM acemq._find_dead_letters(wanted, ids) f), wanted,
+                         'dead letters and held messages')
+        || acemq._listed(ARRAY(SELECT f FROM acemq._find_repairs(wanted, ids) f), wanted, 'repairs');
+    ids := ARRAY(SELECT wanted UNION SELECT s.message_id FROM unnest(stored) s WHERE s.message_id IS NOT NULL);
+
     RETURN QUERY
-    WITH stored AS (SELECT * FROM acemq._find_in_outbox(id)
-                    UNION ALL SELECT * FROM acemq._find_dead_letters(id COLLATE "default")),
-    known (all_ids) AS MATERIALIZED (SELECT ARRAY(SELECT $1 COLLATE "default" UNION SELECT s.message_id FROM stored s)),
     -- The keys that one call finds are held in memory together, and every consumer may have one for every message.
-    parts AS (SELECT array_agg(i.id) AS ids FROM known, unnest(all_ids) WITH ORDINALITY AS i (id, number) GROUP BY number / 100)
-    TABLE stored
-    UNION ALL SELECT k.* FROM parts, acemq._find_handled(ids) k
-    UNION ALL SELECT k.* FROM known, acemq._find_application_keys(all_ids) k
-    UNION ALL SELECT * FROM acemq._find_stops(id COLLATE "default")
-    UNION ALL SELECT * FROM acemq._find_runs(id COLLATE "default")
-    ORDER BY 3, 1;
+    WITH parts AS (SELECT array_agg(i.id) AS part FROM unnest(ids) WITH ORDINALITY AS i (id, number)
+                   GROUP BY number / 100),
+    others AS (SELECT k.* FROM parts, acemq._find_handled(part) k
+               UNION ALL SELECT * FROM acemq._find_application_keys(ids)
+               UNION ALL SELECT * FROM acemq._find_stops(wanted)
+               UNION ALL SELECT * FROM acemq._find_runs(wanted))
+    SELECT * FROM (
+        SELECT * FROM unnest(stored)
+        UNION ALL
+        -- The record of a discard says more than its idempotency key.
+        SELECT o.*, NULL, NULL, NULL, NULL, NULL FROM others o
+        WHERE o.state <> 'discarded' OR o.message_id NOT IN (
+            SELECT s.message_id FROM unnest(stored) s WHERE s.state = 'discarded' AND s.message_id IS NOT NULL)
+    ) f ORDER BY f.state = 'more', f.at, f.message_id;
 END $$;
+COMMENT ON FUNCTION acemq.find_message_rows IS
+    'is find_message() with five more columns, which name the view and the row of each result';
+
+-- Its columns cannot grow, because views may depend on it.
+CREATE OR REPLACE FUNCTION acemq.find_message(id text)
+RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail text)
+    LANGUAGE sql ROWS 5 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT message_id, state, at, place, detail FROM acemq.find_message_rows(id)
+$$;
 COMMENT ON FUNCTION acemq.find_message IS
-    'looks for a message id or correlation id in the outbox, the dead letters, the held messages and the idempotency keys that consumers have recorded';
+    'looks for a message id, correlation id or ordering key in the outbox, the dead letters, the held messages, the records of repairs and the idempotency keys';

@@ -51,20 +51,22 @@ BEGIN
     IF scopes IS NOT NULL THEN
         query := format($q$
             SELECT k.* FROM (SELECT scope FROM unnest(%L::text[]) scope WHERE scope <> ALL (%L::text[])) s, unnest(%L::text[]) id,
-                LATERAL (SELECT message_id AS key, recorded_at FROM acemq.idempotency
+                LATERAL (SELECT message_id AS key, claimed_by, recorded_at FROM acemq.idempotency
                          WHERE message_id = scope || ':' || id AND state = 'CONFIRMED' LIMIT 1) k
             $q$, scopes, of_consumers, ids);
     ELSE
         -- Comparing what follows the last colon is cheap, and rules out nearly all keys.
         query := format($q$
-            SELECT message_id AS key, recorded_at FROM acemq.idempotency
+            SELECT message_id AS key, claimed_by, recorded_at FROM acemq.idempotency
             WHERE CASE WHEN split_part(message_id, ':', -1) = ANY (%L::text[])
                        THEN strpos(message_id, ':') > 0 AND substr(message_id, strpos(message_id, ':') + 1) = ANY (%L::text[]) END
               AND state = 'CONFIRMED' AND split_part(message_id, ':', 1) <> ALL (%L::text[])
             $q$, ARRAY(SELECT split_part(id, ':', -1) FROM unnest(ids) id), ids, of_consumers);
     END IF;
     RETURN QUERY
-    SELECT substr(key, strpos(key, ':') + 1), 'handled', recorded_at, 'application ' || split_part(key, ':', 1), 'idempotency key ' || key
-    FROM jsonb_to_recordset(acemq._find_rows(query, 'idempotency')) AS confirmed (key text, recorded_at timestamptz);
+    SELECT substr(key, strpos(key, ':') + 1), acemq._key_state(claimed_by), recorded_at,
+           'application ' || split_part(key, ':', 1), 'idempotency key ' || key
+    FROM jsonb_to_recordset(acemq._find_rows(query, 'idempotency'))
+         AS confirmed (key text, claimed_by text, recorded_at timestamptz);
 END $$;
 COMMENT ON FUNCTION acemq._find_application_keys IS 'internal: the confirmed keys of these ids whose scope is no consumer''s';

@@ -15,6 +15,7 @@ CREATE OR REPLACE FUNCTION acemq.outbox_discard(message_id text, reason text) RE
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
+    caller constant text COLLATE "default" := coalesce(nullif(current_setting('role'), 'none'), session_user);
     delayed bigint[];
     gone record;
 BEGIN
@@ -53,13 +54,22 @@ BEGIN
                     AND retired_at IS NULL AND published_at IS NULL AND (message_id = $1 ->> 'id') IS TRUE))
           AND (id = ANY (($1 ->> 'delayed')::bigint[]) OR retired_at IS NOT NULL
                OR properties IS NOT NULL AND mandatory IS NOT TRUE AND last_error IS NOT NULL AND published_at IS NULL) IS TRUE
-        RETURNING id::bigint, retired_at IS NOT NULL, exchange::text, routing_key::text, attempts::integer, last_error::text
+        RETURNING id::bigint, retired_at IS NOT NULL, exchange::text, routing_key::text, attempts::integer, last_error::text,
+                  correlation_id::text, type::text, ordering_key::text
         $q$, jsonb_build_object('id', message_id, 'delayed', delayed::text))
-        AS r (id bigint, retired boolean, exchange text, routing_key text, attempts integer, error text)
+        AS r (id bigint, retired boolean, exchange text, routing_key text, attempts integer, error text,
+              correlation_id text, type text, ordering_key text)
     LOOP
         PERFORM acemq._outbox_note(ARRAY[gone.id], -(NOT gone.retired)::integer, -gone.retired::integer, false);
+        PERFORM acemq._record_repair(
+            caller, 'discarded', NULL, NULL, message_id COLLATE "default", gone.correlation_id,
+            coalesce(gone.type, nullif(gone.routing_key, '')), gone.ordering_key);
+        -- It may be the retry of a correction: see sql/common/consumer/first_body.sql.
+        DELETE FROM acemq.dead_letter d
+        WHERE d.message_id = $1 COLLATE "C"
+          AND (d.kind = 'retried' AND gone.exchange = '' AND d.queue = gone.routing_key) IS TRUE;
         RAISE LOG 'acemq: role "%" discards % message "%" for exchange "%", routing key "%": %',
-            coalesce(nullif(current_setting('role'), 'none'), session_user),
+            caller,
             CASE WHEN gone.retired THEN 'retired' WHEN gone.error IS NULL THEN 'delayed' ELSE 'stuck' END,
             message_id, gone.exchange, gone.routing_key, reason
             USING DETAIL = format('It had failed %s times; the last error was: %s', gone.attempts, coalesce(gone.error, 'unknown'));

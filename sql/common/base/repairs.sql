@@ -2,7 +2,7 @@
 -- error.  retention.sql deletes it after repair_retention, and find_message() searches it.
 
 CREATE OR REPLACE FUNCTION acemq._record_repair(
-    role name, action text, consumer text, queue text, message_id text, correlation_id text,
+    role text, action text, consumer text, queue text, message_id text, correlation_id text,
     type text, ordering_key text)
     RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -12,15 +12,6 @@ BEGIN
     VALUES ($1, $2, $3, $4, $5, $6, $7, $8, session_user);
 END $$;
 COMMENT ON FUNCTION acemq._record_repair IS 'internal: adds a row to acemq.repairs';
-
-CREATE OR REPLACE FUNCTION acemq._record_row_repair(role name, action text, d acemq.dead_letter)
-    RETURNS void LANGUAGE plpgsql
-AS $$
-BEGIN
-    PERFORM acemq._record_repair(role, action, d.consumer, d.queue, d.message_id, d.correlation_id,
-                                 d.type, d.ordering_key);
-END $$;
-COMMENT ON FUNCTION acemq._record_row_repair IS 'internal: records the repair of a row of acemq.dead_letter';
 
 CREATE OR REPLACE VIEW acemq.repairs AS
 SELECT r.id, r.at, r.action, r.role, r.login, r.consumer, r.queue, r.message_id, r.correlation_id,
@@ -39,4 +30,4 @@ COMMENT ON COLUMN acemq.repairs.queue IS 'the queue of the message; null if it w
 COMMENT ON COLUMN acemq.repairs.message_id IS 'the id of acemq.message';
 COMMENT ON COLUMN acemq.repairs.correlation_id IS 'as in acemq.message';
 COMMENT ON COLUMN acemq.repairs.type IS 'as in acemq.message';
-COMMENT ON COLUMN acemq.repairs.ordering_key IS 'its ordered_by value, or its ordering key in the outbox';
+COMMENT ON COLUMN acemq.repairs.ordering_key IS 'its ordered_by value, or else the ordering key that its sender gave it';
