@@ -161,6 +161,8 @@ THROWS = """
         var payload struct{ Amounts []json.Number }
         json.Unmarshal(message.Payload, &payload)
         return fmt.Errorf("%w: %v", ErrRejected, payload.Amounts)
+    case "envelope":
+        return fmt.Errorf("%w: %s %d %s %s", ErrRejected, *message.ID, message.Version, message.Type, kind)
     case "rejected":
         return fmt.Errorf("%w: no such customer", ErrRejected)
     case "unavailable":

@@ -236,6 +236,8 @@ THROWS = """
         case "crash" -> throw new AssertionError("cause: crash");
         case "amounts" -> throw new Endpoint.Rejected(java.util.Arrays.toString(
             json.treeToValue(message.payload().get("amounts"), java.math.BigDecimal[].class)));
+        case "envelope" -> throw new Endpoint.Rejected(
+            message.id() + " " + message.version() + " " + message.type() + " " + message.correlationId());
         case "rejected" -> throw new Endpoint.Rejected("no such customer");
         case "unavailable" ->
             throw new Endpoint.Unavailable("the provider is down", java.time.Duration.ofMillis(29_500));

@@ -310,6 +310,8 @@ match message["correlation_id"]:
         raise ExceptionGroup("tasks have failed", [TypeError("cause: crash")])
     case "amounts":
         raise Rejected(" ".join(map(str, sale["amounts"])))
+    case "envelope":
+        raise Rejected("{id} {version} {type} {correlation_id}".format_map(message))
     case "rejected":
         raise Rejected("no such customer")
     case "unavailable":

@@ -140,6 +140,7 @@ THROWS = """
     when "invalid" then raise ActiveRecord::RecordInvalid.new, "cause: invalid"
     when "crash" then raise NotImplementedError, "cause: crash"
     when "amounts" then raise Rejected, sale["amounts"].map(&:inspect).join(" ")
+    when "envelope" then raise Rejected, message.values_at("id", "version", "type", "correlation_id").join(" ")
     when "rejected" then raise Rejected, "no such customer"
     when "unavailable" then raise Unavailable.new("the provider is down", 29.5)
     when "postponed" then raise Postponed.new("not yet", 1.day)

@@ -202,6 +202,7 @@ THROWS = """
     if (status) throw Object.assign(new Error(`cause: ${kind}`), { status, auth: process.env.PGPASSWORD });
     if (kind === "crash") throw "cause: crash";
     if (kind === "amounts") throw new Rejected(JSON.stringify(sale.amounts));
+    if (kind === "envelope") throw new Rejected(`${message.id} ${message.version} ${message.type} ${kind}`);
     if (kind === "rejected") throw new Rejected("no such customer");
     const { Postponed, Unavailable } = await import("./endpoint.ts");
     if (kind === "unavailable") throw new Unavailable("the provider is down", 29_500);

@@ -68,7 +68,7 @@ def endpoint(consumer: str, handle: Callable[[Message], None]) -> Callable[[Http
         body = request.read(MAX_BYTES + 1)  # request.body refuses more than 2.5 MB
         if len(body) > MAX_BYTES:
             return refuse(413, "the message is too large")
-        # Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+        # Connect first, so that a refused login fails the relay's probes too, and the messages wait.
         connection.ensure_connection()
         try:
             webhook.verify(body, dict(request.headers), json_parse=False)

@@ -7,7 +7,9 @@ import { Webhook } from "standardwebhooks";
 export interface Message {
   consumer: string;
   key: string;
+  id: string | null;
   type: string;
+  version: number;
   correlation_id: string | null;
   /** A number that JavaScript would change, such as 98765432109876.54, is a string here. */
   payload: unknown;
@@ -72,7 +74,7 @@ export function endpoint(consumer: string, pool: Pool, handle: Handler): Router 
   return express.Router().post(`/acemq/${consumer}`, rawBody, async (request, response) => {
     let tx: PoolClient | undefined;
     try {
-      // Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+      // Connect first, so that a refused login fails the relay's probes too, and the messages wait.
       tx = await pool.connect();
       const [status, text, headers = {}] = await answer(tx, request);
       tx.release();

@@ -72,7 +72,7 @@ def endpoint(consumer: str, sessions: async_sessionmaker[AsyncSession], handle: 
         if body is None:
             return refuse(413, "the message is too large")
         async with sessions.begin() as db:  # commits before the response
-            # Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+            # Connect first, so that a refused login fails the relay's probes too, and the messages wait.
             await db.connection()
             try:
                 webhook.verify(body, dict(request.headers), json_parse=False)

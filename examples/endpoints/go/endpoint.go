@@ -26,7 +26,9 @@ const maxBytes = 32 << 20
 type Message struct {
 	Consumer      string          `json:"consumer"`
 	Key           string          `json:"key"`
+	ID            *string         `json:"id"`
 	Type          string          `json:"type"`
+	Version       int             `json:"version"`
 	CorrelationID *string         `json:"correlation_id"`
 	Payload       json.RawMessage `json:"payload"`
 }
@@ -69,7 +71,7 @@ func Endpoint(consumer string, pool *pgxpool.Pool, handle Handler) (http.Handler
 			http.Error(w, "the message is too large or incomplete", http.StatusRequestEntityTooLarge)
 			return
 		}
-		// Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+		// Connect first, so that a refused login fails the relay's probes too, and the messages wait.
 		db, err := pool.Acquire(r.Context())
 		if err != nil {
 			slog.Error("could not connect to the database", "error", err)

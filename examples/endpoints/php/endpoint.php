@@ -38,7 +38,7 @@ final class Postponed extends \RuntimeException
 /**
  * Only the handler's work in $db commits with the message's key. It must print nothing.
  *
- * Taking a connection means that a refused login fails the relay's checks too, and the messages wait.
+ * Taking a connection means that a refused login fails the relay's probes too, and the messages wait.
  *
  * @param callable(\PDO, array<string, mixed>): void $handle
  */
@@ -101,11 +101,14 @@ function answer(string $consumer, \PDO $db, callable $handle): array
  */
 function decode(string $json): array
 {
-    $numberOutsideStrings = '/"(?:[^"\\\\]++|\\\\.)*+"(*SKIP)(*FAIL)|-?\d[\d.eE+-]*/';
+    // A pattern that steps over escapes fails at a million. So hide these two, by bytes that JSON cannot contain.
+    $hidden = ['\\\\' => "\1", '\\"' => "\2"];
+    $numberOutsideStrings = '/"[^"]*+"(*SKIP)(*FAIL)|-?\d[\d.eE+-]*/';
     $json = preg_replace_callback($numberOutsideStrings, function (array $match): string {
         [$number] = $match;
         return digits((string) ($number + 0)) === digits($number) ? $number : "\"$number\"";
-    }, $json);
+    }, strtr($json, $hidden));
+    $json = strtr($json, array_flip($hidden));
     return json_decode($json, true, flags: JSON_THROW_ON_ERROR | JSON_BIGINT_AS_STRING);
 }
 

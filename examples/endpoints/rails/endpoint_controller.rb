@@ -46,7 +46,7 @@ class EndpointController < ActionController::Metal
     body = request.body.read(MAX_BYTES + 1).to_s
     return answer(413, "the message is too large") if body.bytesize > MAX_BYTES
 
-    # Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+    # Connect first, so that a refused login fails the relay's probes too, and the messages wait.
     ApplicationRecord.connection.verify!
     return answer(401, "wrong signature") unless signed?(body)
 

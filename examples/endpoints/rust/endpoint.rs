@@ -16,10 +16,13 @@ use standardwebhooks::Webhook;
 pub const MAX_BYTES: usize = 32 << 20;
 
 #[derive(Deserialize)]
+#[allow(dead_code, reason = "a handler need not read them all")]
 pub struct Message {
     pub consumer: String,
     pub key: String,
+    pub id: Option<String>,
     pub r#type: String,
+    pub version: i32,
     pub correlation_id: Option<String>,
     /// The JSON as it was sent, since a `Value` would round amounts.
     pub payload: Box<RawValue>,
@@ -98,7 +101,7 @@ impl Endpoint {
         body: &[u8],
         handle: impl AsyncFnOnce(&mut PgConnection, &Message) -> Result<()>,
     ) -> Result<Response> {
-        // Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+        // Connect first, so that a refused login fails the relay's probes too, and the messages wait.
         let mut tx = self.pool.begin().await?;
         if self.webhook.verify(body, headers).is_err() {
             return Ok((StatusCode::UNAUTHORIZED, "wrong signature").into_response());

@@ -44,7 +44,7 @@ public class Endpoint {
     private final Webhook webhook;
 
     /** The body of a request. */
-    public record Message(String consumer, String key, String type,
+    public record Message(String consumer, String key, String id, String type, int version,
                           @JsonProperty("correlation_id") String correlationId, JsonNode payload) {}
 
     /** A handler throws this to make its message a dead letter at once. */
@@ -105,7 +105,7 @@ public class Endpoint {
         }
         var body = new String(bytes, StandardCharsets.UTF_8);
         try {
-            // This connects first, so that a refused login fails the relay's checks too, and the messages wait.
+            // This connects first, so that a refused login fails the relay's probes too, and the messages wait.
             return transaction.execute(status -> isSigned(request, body)
                 ? handleOnce(consumer, JSON.readValue(body, Message.class), handle)
                 : refusal(401).body("wrong signature"));

@@ -56,7 +56,7 @@ abstract class EndpointController
         if (strlen($body) > self::MAX_BYTES) {
             return self::refuse(413, 'the message is too large');
         }
-        // Connect first, so that a refused login fails the relay's checks too, and the messages wait.
+        // Connect first, so that a refused login fails the relay's probes too, and the messages wait.
         $this->db->getNativeConnection();
         if (!self::isSigned($request, $body)) {
             return self::refuse(401, 'wrong signature');
@@ -90,11 +90,14 @@ abstract class EndpointController
      */
     private static function decode(string $json): array
     {
-        $numberOutsideStrings = '/"(?:[^"\\\\]++|\\\\.)*+"(*SKIP)(*FAIL)|-?\d[\d.eE+-]*/';
+        // A pattern that steps over escapes fails at a million. So hide these two, by bytes that JSON cannot contain.
+        $hidden = ['\\\\' => "\1", '\\"' => "\2"];
+        $numberOutsideStrings = '/"[^"]*+"(*SKIP)(*FAIL)|-?\d[\d.eE+-]*/';
         $json = preg_replace_callback($numberOutsideStrings, function (array $match): string {
             [$number] = $match;
             return self::digits((string) ($number + 0)) === self::digits($number) ? $number : "\"$number\"";
-        }, $json);
+        }, strtr($json, $hidden));
+        $json = strtr($json, array_flip($hidden));
         return json_decode($json, true, flags: JSON_THROW_ON_ERROR | JSON_BIGINT_AS_STRING);
     }
 

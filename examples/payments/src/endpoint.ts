@@ -17,7 +17,7 @@ export function endpoint(
   handle: (message: Message) => Promise<"in_progress" | void>,
 ): Route {
   return async (body, request) => {
-    // This comes first, so that an outage fails the relay's checks too, and the messages wait.
+    // This comes first, so that an outage fails the relay's probes too, and the messages wait.
     await requireWritable();
     let message;
     try {
