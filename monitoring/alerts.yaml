@@ -327,7 +327,7 @@ groups:
           acemq_doctor_failing{check=~"launcher|background worker slots|versions|not paused|span export"} == 1
           or acemq_doctor_failing{check=~"configuration file|setting names|privileges|permanent tables|background jobs"} == 1
           or acemq_doctor_failing{check=~"publication|prepared transactions|unfinished deploys|saga functions"} == 1
-          or acemq_doctor_failing{check=~"published views|JSON schemas|stranded messages"} == 1
+          or acemq_doctor_failing{check=~"published views|JSON schemas|stranded messages|postponed keys"} == 1
         for: 1h
         labels:
           severity: warning

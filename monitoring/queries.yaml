@@ -455,7 +455,8 @@ acemq_held:
   query: >-
     SELECT pg_catalog.current_database() AS datname, labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     coalesce(sum(value) FILTER (WHERE name = 'acemq.held.keys'), 0) AS keys,
-    coalesce(sum(value) FILTER (WHERE name = 'acemq.held.messages'), 0) AS messages
+    coalesce(sum(value) FILTER (WHERE name = 'acemq.held.messages'), 0) AS messages,
+    coalesce(sum(value) FILTER (WHERE name = 'acemq.held.oldest.age'), 0) AS oldest_age
     FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'held', true)) IS NOT NULL
     GROUP BY labels HAVING bool_or(name IN ('acemq.held.keys', 'acemq.held.messages'))
   metrics:
@@ -464,6 +465,7 @@ acemq_held:
     - queue: {usage: LABEL, description: "Queue"}
     - keys: {usage: GAUGE, description: "Ordering keys that a dead letter holds"}
     - messages: {usage: GAUGE, description: "Rows in acemq.held_messages"}
+    - oldest_age: {usage: GAUGE, description: "Seconds for which the oldest of those has waited"}
 
 acemq_dead:
   query: >-

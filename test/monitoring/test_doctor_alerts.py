@@ -75,6 +75,38 @@ def test_every_check_has_a_rule_or_a_reason(tmp_path):
     assert [alert for alert in RULES if alert not in read("README.md")] == []
 
 
+@pytest.mark.both_installs
+def test_the_doctor_gives_each_finding_the_severity_of_its_rules(db):
+    """No database can fail all checks at once, so the view gets the doctor's rows from the test."""
+    def severities(failing_checks):
+        db.sql("""CREATE OR REPLACE FUNCTION acemq.doctor() RETURNS TABLE ("check" text, ok boolean, detail text, hint text)
+                  LANGUAGE sql AS $$ SELECT name, name <> ALL (%s), '', '' FROM unnest(%s) name $$""",
+               (sorted(failing_checks), sorted(of_rules)))
+        return dict(db.sql('SELECT "check", severity FROM acemq.checks WHERE severity IS NOT NULL'))
+
+    call(db, "relay_pause")
+    with role(db, "operator") as operator:
+        rows = fetch(db.connect(True, user=operator), 'SELECT "check", ok, severity FROM acemq.checks')
+    assert [name for name, *_ in rows] == [name for (name,) in db.sql('SELECT "check" FROM acemq.doctor()')]
+    assert {("not paused", False, "warning"), ("identity", True, None)} <= set(rows)
+
+    of_rules = {check: min((RULES[alert]["labels"]["severity"] for alert in re.findall(r"`(\w+)`", cell)), default="warning")
+                for check, cell in (PAGES | TICKETS).items()}
+    unpaused = {check: severity for check, severity in of_rules.items() if check != "not paused"}
+    assert severities(unpaused) == unpaused
+    assert severities(of_rules) == of_rules | {"broker": "warning", "consumers": "warning"}
+
+
+def test_every_check_leads_to_a_case_of_the_troubleshooting_page():
+    """test/docs checks that the links lead somewhere."""
+    page = pathlib.Path(TOP, "docs/operating/troubleshooting.md").read_text()
+    table = page.split("## Find your case\n")[1].split("\n## ")[0]
+    cases = [(check, case) for checks, case in re.findall(r"^\| (`.*?) \| (.*) \|$", table, re.M)
+             for check in re.findall("`(.*?)`", checks)]
+    assert sorted(check for check, _ in cases) == sorted(checks_in_the_source())
+    assert [check for check, case in cases if "](" not in case] == []
+
+
 @pytest.mark.long_only
 def test_an_incident_has_one_alert_and_routine_has_none(tmp_path):
     stopped, paused = 'acemq_consumer_in_state{state="stopped"}', 'acemq_relay_in_state{state="paused"}'

@@ -18,7 +18,7 @@ THREE_WAYS_TO_FAIL = """IF m.id IN (TABLE public.declined) THEN
 
 def metrics(db):
     return dict(db.sql("SELECT name, sum(value) FROM acemq.metrics"
-                       " WHERE name ~ '^acemq.(held|dead.letters$)' AND labels ->> 'consumer' = 'q' GROUP BY 1"))
+                       " WHERE name ~ '^acemq.(held.keys|held.messages|dead.letters)$' AND labels ->> 'consumer' = 'q' GROUP BY 1"))
 
 
 def found(db, text):
@@ -53,6 +53,26 @@ def test_only_a_dead_letter_makes_a_key_loud(db):
     db.sql(*statements(db, "held keys"))
     await_handled(db, "1a 1b 2a 2b 4a 5a")
     await_clean_doctor(db)
+
+
+def test_the_age_is_that_of_the_oldest_held_message(db):
+    def age():
+        return db.value("SELECT value FROM acemq.metrics WHERE name = 'acemq.held.oldest.age' AND labels ->> 'consumer' = 'q'")
+
+    start(db, "1a")
+    send(db, "1a")
+    await_held(db, "1a", "")
+    assert age() == 0
+    send(db, "1b 1c")
+    await_held(db, "1a", "1b 1c")
+    for message_id, hours in ("1a", 3), ("1b", 2), ("1c", 1):
+        db.sql("UPDATE acemq.dead_letter SET received_at = now() - %s * interval '1 h' WHERE message_id = %s",
+               (hours, message_id))
+    assert 2 * 3600 <= age() < 2 * 3600 + 600
+    fix(db)
+    call(db, "consumer_resume", "q")
+    await_held(db, "", "")
+    assert age() == 0
 
 
 @pytest.mark.long_only

@@ -108,7 +108,7 @@ SELECT set_eq($$SELECT function FROM may WHERE function !~ '^_' GROUP BY functio
 SELECT set_eq($$SELECT c.relname::text FROM pg_class c WHERE c.relnamespace = 'acemq'::regnamespace
                 AND has_table_privilege('acemq_test_operator', c.oid, 'SELECT') AND c.relkind <> 'S'$$,
               ARRAY['queues', 'outbox_sent', 'dead_letters', 'dead_letter_groups', 'held_messages', 'repairs', 'former_consumers',
-                    'outbox_pending', 'outbox_retired', 'status', 'metrics', 'consumers', 'topology', 'sagas'],
+                    'outbox_pending', 'outbox_retired', 'status', 'checks', 'metrics', 'consumers', 'topology', 'sagas'],
               'an operator reads the views and no table');
 SELECT is_empty($$SELECT c.relname FROM pg_class c, unnest(ARRAY['acemq_test_operator', 'acemq_test_producer', 'acemq_test_stores', 'acemq_test_usage']) r
                 WHERE c.relnamespace = 'acemq'::regnamespace AND c.relkind IN ('r', 'v')

@@ -86,7 +86,7 @@ def test_every_function(shop, role):
 def test_every_relation(shop, role):
     """Read, written, emptied, locked, commented, given an index, a trigger, a rule: only what the duty says."""
     readable = {"operator": {"outbox_pending", "outbox_retired", "status", "metrics", "consumers", "topology", "sagas", "former_consumers",
-                             "outbox_sent", "queues", "dead_letters", "held_messages"},
+                             "outbox_sent", "queues", "checks", "dead_letters", "held_messages"},
                 "consumer": {"consumers", "sagas", "former_consumers", "dead_letters", "held_messages"},
                 "topology": {"topology"},
                 "producer": {"state_lastval"},

@@ -77,12 +77,13 @@ BEGIN
             consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, attempts,
             error, error_code, key, claim, headers, payload, properties, body, lane, lane_rule,
             ordering_key, due_at, received_at, expires_at, exchange, routing_key, key_scope,
-            key_selector, payload_version, first_routing_key)
+            key_selector, payload_version, first_routing_key, postponed_since)
         SELECT c.id, c.name, c.run_as, coalesce(queue, c.queue), 'held', message_id, correlation_id,
                type, coalesce(attempts, 0), error, error_code, key, acemq._claim_of_body(body),
                coalesce(headers, '{}'), payload, properties, body, lane, coalesce(lane_rule, 0),
                ordering_key, due_at, coalesce(received_at, now()), expires_at, exchange, routing_key,
-               c.idempotency_scope, c.idempotency_key, payload_version, first_routing_key
+               c.idempotency_scope, c.idempotency_key, payload_version, first_routing_key,
+               CASE WHEN due_at IS NOT NULL AND coalesce(attempts, 0) = 0 THEN now() END
         FROM wanted ORDER BY ordinality
         RETURNING true)
     SELECT (SELECT count(*) FROM added) = (SELECT count(*) FROM wanted) INTO is_complete;
@@ -152,6 +153,9 @@ BEGIN
     UPDATE acemq.dead_letter d
     SET attempts = failed.attempts, due_at = failed.due_at, error = failed.error,
         error_code = failed.error_code, taken_until = NULL,
+        postponed_since = CASE WHEN failed.attempts = d.attempts
+                               THEN coalesce(d.postponed_since, now()) END,
+        postponed_at = CASE WHEN failed.attempts = d.attempts THEN now() END,
         key = coalesce(failed.key, acemq._current_key(d)),
         key_scope = c.idempotency_scope, key_selector = c.idempotency_key,
         -- An endpoint may have added the key of its request.  A correction has its own properties.

@@ -1,4 +1,4 @@
--- The doctor's checks for messages that wait in the database, and will not go on without a person.
+-- The doctor's checks for messages that wait in the database, and may not go on without a person.
 
 -- consumer_resume() would also end a pause, which may have another reason.
 CREATE OR REPLACE FUNCTION acemq._held_keys_hint(consumer text, is_endpoint boolean, is_paused boolean)
@@ -74,3 +74,30 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._check_held_keys IS
     'internal: checks that no dead letter holds a key, and that all held messages have a consumer';
+
+-- A handler that postpones a message until a later one of its key has come waits for ever.
+-- The condition on the times is that of the index dead_letter_long_postponed.
+CREATE OR REPLACE FUNCTION acemq._check_postponed_keys() RETURNS SETOF acemq._check
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+BEGIN
+    RETURN QUERY SELECT 'postponed keys', count = 0,
+        acemq._findings_in('acemq.held_messages', count, 'postponed for over a day', example),
+        CASE WHEN count > 0 THEN
+            'The later messages of that key wait behind it.  If the handler waits for one of them, let it '
+            'accept the message and finish the work later, or set "ordered_by": "none".  To give the '
+            'message up, call acemq.dead_letter_discard(id).  The option give_up_after limits such waits.'
+        END
+    FROM acemq._find($q$
+        SELECT first_value(format('consumer "%s" keeps postponing message %s with the key "%s"',
+                                  consumer, id, left(ordering_key, 255)))
+                   OVER (ORDER BY postponed_since)
+        FROM acemq.dead_letter d, LATERAL (
+            SELECT FROM acemq.dead_letter behind
+            WHERE behind.consumer_id = d.consumer_id AND (behind.lane, behind.id) > (d.lane, d.id)
+              AND behind.lane <= d.lane LIMIT 1) later
+        WHERE postponed_at - postponed_since > interval '1 day' AND (kind = 'held') IS TRUE
+        $q$, VARIADIC ARRAY['dead_letter']);
+END $$;
+COMMENT ON FUNCTION acemq._check_postponed_keys IS
+    'internal: checks that no message has been postponed for over a day while others wait behind it';

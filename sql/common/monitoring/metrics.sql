@@ -24,24 +24,32 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._dead_letter_metrics IS 'internal: the number of rows in acemq.dead_letters, as metrics';
 
--- Each ordered consumer has both metrics, so that a graph shows the zeros.
+-- Each ordered consumer has all of these, so that a graph shows the zeros.  The index gives the count and the first id.
+-- The search for the oldest message begins there, and so reads few rows of the table.
 CREATE OR REPLACE FUNCTION acemq._held_metrics() RETURNS TABLE (name text, labels jsonb, value double precision)
     LANGUAGE sql SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
     SELECT m.name, jsonb_build_object('consumer', c.name, 'queue', c.queue), m.value
     FROM acemq._find($q$
              SELECT jsonb_agg(counted)::text FROM (
-                 SELECT id, name, queue, ordered_by, (
-                     SELECT count(*) FROM acemq.dead_letter WHERE consumer_id = c.id AND lane IS NOT NULL) AS with_lane
-                 FROM acemq.consumer c) counted
+                 SELECT id, name, queue, ordered_by, with_lane, (
+                     SELECT received_at FROM acemq.dead_letter d
+                     WHERE d.id BETWEEN first_id AND last_id AND (consumer_id = c.id AND kind = 'held') IS TRUE
+                     ORDER BY d.id LIMIT 1) AS oldest
+                 FROM acemq.consumer c, LATERAL (
+                     SELECT count(*) AS with_lane, min(d.id) AS first_id, max(d.id) AS last_id
+                     FROM acemq.dead_letter d WHERE consumer_id = c.id AND lane IS NOT NULL) lanes) counted
              $q$, VARIADIC ARRAY['dead_letter', 'consumer']) AS f (found, counts)
-         CROSS JOIN jsonb_to_recordset(counts::jsonb) AS c (id uuid, name text, queue text, ordered_by text, with_lane bigint)
+         CROSS JOIN jsonb_to_recordset(counts::jsonb)
+             AS c (id uuid, name text, queue text, ordered_by text, with_lane bigint, oldest timestamptz)
          LEFT JOIN acemq._held_keys() h ON h.consumer_id = c.id,
          LATERAL (VALUES ('acemq.held.keys', coalesce(h.keys, 0)),
-                         ('acemq.held.messages', greatest(with_lane - coalesce(h.keys, 0), 0))) AS m (name, value)
+                         ('acemq.held.messages', greatest(with_lane - coalesce(h.keys, 0), 0)),
+                         ('acemq.held.oldest.age', greatest(extract(epoch FROM clock_timestamp() - oldest), 0))
+         ) AS m (name, value)
     WHERE ordered_by IS NOT NULL OR with_lane > 0
 $$;
-COMMENT ON FUNCTION acemq._held_metrics IS 'internal: the number of held keys and held messages, as metrics';
+COMMENT ON FUNCTION acemq._held_metrics IS 'internal: the number of held keys and held messages, and the greatest age, as metrics';
 
 -- postgres_exporter needs a query for each set of labels, and a condition on the view cannot reach into _metrics().  So
 -- each query of monitoring/queries.yaml names the parts that it needs in a setting.  An argument would take a new
