@@ -41,9 +41,9 @@ def test_a_backlog_passes_nginx_and_loses_no_attempt(db, app, relays, options, b
 def test_a_backlog_passes_a_limiter_that_counts_its_refusals(db, app, relay):
     """A rest is longer than the consumer's timeout allows a call.  test/unit/test_throttle.c has other limiters."""
     define(db, max_attempts=1, timeout="5 s")
-    app.front = CountingLimiter(limit=4, window_s=6)
-    publish_numbers(db, range(8))
-    await_consumer(db, wait=90, acked=8, retried=0, state="consuming", problem=None)
+    app.front = CountingLimiter(limit=6, window_s=8)
+    publish_numbers(db, range(18))
+    await_consumer(db, wait=100, acked=18, retried=0, state="consuming", problem=None)
     assert "no progress" not in relay.logged()
 
 
