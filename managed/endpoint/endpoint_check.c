@@ -62,7 +62,7 @@ endpoint_checks_problem(const Checks *checks)
 {
 	if (checks->failure.status == 0)
 		return http_describe(&checks->failure);
-	return psprintf("a check with a wrong signature must get 401, but %s", http_describe(&checks->failure));
+	return psprintf("a probe with a wrong signature must get 401, but %s", http_describe(&checks->failure));
 }
 
 /* ---- the command ---- */

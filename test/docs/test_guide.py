@@ -5,12 +5,17 @@ first line is "-- db/NAME" quotes that file of examples/shop.
 """
 
 import contextlib
+import os
 import re
 import shutil
+import sys
+import textwrap
 
 import pytest
 
+import processes
 from cluster import Cluster, Database
+from endpoint_app import SECRET
 from managed import Relay, script
 from page_runner import run_block
 from pages import SHOP, TOP, blocks, files, is_run, text_of
@@ -21,6 +26,39 @@ GUIDE = files("docs/guide/*.md")
 
 def works_on_managed_servers(page):
     return re.search(r"^\*Managed servers: (yes|no)", text_of(page), re.M).group(1) == "yes"
+
+
+class Mailer:
+    """Does what the shell's blocks of the chapter on endpoints say, on a free port."""
+
+    def __init__(self, stack, database, vhost, role):
+        self.stack, self.database, self.vhost, self.role = stack, database, vhost, role
+        self.port = str(processes.free_ports(1)[0])
+        self.log = os.path.join(processes.new_dir("mailer"), "log")
+        self.route = None
+        stack.callback(self.stop)
+
+    def follow(self, text):
+        if "kill %python3" in text:
+            self.stop()
+        if "python3 mailer.py" in text:
+            self.route = processes.spawn([sys.executable, str(SHOP / "mailer.py")], None, "/", self.log,
+                                         {**os.environ, "ACEMQ_ENDPOINT_SECRET": SECRET, "PORT": self.port})
+        if url := re.search("ACEMQ_ENDPOINT_URL='(.*)'", text):
+            self.stack.enter_context(Relay(self.database, self.vhost, command="consume", PGUSER=self.role,
+                                           ACEMQ_ENDPOINT_SECRET=SECRET,
+                                           ACEMQ_ENDPOINT_URL=url[1].replace("8000", self.port)))
+
+    def stop(self):
+        if self.route is not None:
+            self.route.kill()
+            self.route.wait()
+
+
+def test_it_quotes_the_route():
+    (page,) = files("docs/guide/*-endpoint.md")
+    (quoted,) = ["\n".join(block.lines) for block in blocks(page) if block.info == "python"]
+    assert textwrap.indent(quoted, " " * 8) in text_of(SHOP / "mailer.py")
 
 
 def test_it_leads_from_page_to_page():
@@ -43,6 +81,7 @@ def test_the_shop(broker, tmp_path, install):
         if install == "plain":
             (tmp_path / "db/install.sql").write_text(script())
             session.run("CREATE ROLE owner LOGIN CREATEDB CREATEROLE;\n\\c postgres owner")
+        mailer = Mailer(stack, Database(cluster, "shop"), vhost, "owner" if install == "plain" else "postgres")
         stand_ins = {"amqp://guest@localhost": vhost.url(),
                      "/etc/postgresql/acemq.password": cluster.secret_file("password", broker.password)}
 
@@ -55,6 +94,7 @@ def test_the_shop(broker, tmp_path, install):
                     text = text.replace(written, real)
                 if install == "plain" and relay is None and "acemq-relay run" in text:
                     relay = stack.enter_context(Relay(Database(cluster, "shop"), vhost, PGUSER="owner"))
+                mailer.follow(text)
                 if block.info == f"sql {install}":
                     block = block._replace(info="sql")
                 if is_run(block) and text.startswith("-- db/"):
@@ -62,3 +102,4 @@ def test_the_shop(broker, tmp_path, install):
                     assert quoted in text_of(SHOP / name), f"{page.name} misquotes {name}"
                 elif is_run(block):
                     run_block(session, page, block, text)
+        assert re.findall("To acme: thank you for order (.*)", processes.tail(mailer.log, 1000)) == ["1001", "1002"]

@@ -49,7 +49,7 @@ def test_check_and_the_doctor(db, app):
         app.front = lambda request: Answer(404, "no route") if request.path == "/acemq/a" else None
         result = relay.call("check")
         assert result.returncode == 1 and 'endpoint "b" is fine' in result.stderr
-        assert ('endpoint "a" is down: a check with a wrong signature must get 401, '
+        assert ('endpoint "a" is down: a probe with a wrong signature must get 401, '
                 "but the endpoint answered 404: no route") in result.stderr
         app.front = lambda request: None
         assert relay.call("check").returncode == 0
