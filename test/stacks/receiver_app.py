@@ -43,6 +43,13 @@ FAULTS = f"""
     CREATE CONSTRAINT TRIGGER hold_commit AFTER INSERT OR UPDATE ON sale_copies INITIALLY DEFERRED
         FOR EACH ROW EXECUTE FUNCTION hold({COMMIT})"""
 
+# A handler derives the id of its receipt.  With a suffix, work that is done twice still gives two receipts.
+DISTINCT_RECEIPTS = """
+    CREATE FUNCTION add_suffix() RETURNS trigger LANGUAGE plpgsql
+    AS $$ BEGIN NEW.message_id := NEW.message_id || '/' || gen_random_uuid(); RETURN NEW; END $$;
+    CREATE TRIGGER add_suffix BEFORE INSERT ON acemq.outbox
+        FOR EACH ROW WHEN (NEW.routing_key = 'receipts') EXECUTE FUNCTION add_suffix()"""
+
 
 @functools.cache
 def built(build, source):
@@ -87,6 +94,7 @@ class Receiver:
     def __enter__(self):
         self.db.sql(self.definitions() + code_block(PAGE, containing="CREATE TABLE") + f"""
             {FAULTS};
+            {DISTINCT_RECEIPTS};
             CREATE ROLE reports LOGIN PASSWORD '{PASSWORD}';
             GRANT SELECT, INSERT, UPDATE ON sale_copies TO reports;
             {ROLE}""")

@@ -73,8 +73,9 @@ public class Reports {
             WHERE sale_copies.revision < excluded.revision""")
             .params(sale.id(), sale.total(), sale.revision(), "order.deleted".equals(type)).update();
         var receipt = JSON.writeValueAsString(Map.of("id", sale.id(), "revision", sale.revision()));
-        db.sql("SELECT acemq.outbox_add('', 'receipts', ?, ordering_key => ?, correlation_id => ?)")
-            .params(receipt, "sale-" + sale.id(), Objects.toString(headers.get("x-acemq-correlation"), null))
+        db.sql("SELECT acemq.outbox_add('', 'receipts', ?, message_id => ?, ordering_key => ?, correlation_id => ?)")
+            .params(receipt, "receipt-" + sale.id() + "-" + sale.revision(), "sale-" + sale.id(),
+                    Objects.toString(headers.get("x-acemq-correlation"), null))
             .query(String.class).single();
     }
 

@@ -20,8 +20,9 @@ def handle(message: Message) -> None:
             WHERE sale_copies.revision < excluded.revision
         """, [sale["id"], sale.get("total"), sale["revision"], message["type"] == "order.deleted"])
         receipt = json.dumps({"id": int(sale["id"]), "revision": int(sale["revision"])})
-        cursor.execute("SELECT acemq.outbox_add('', 'receipts', %s, ordering_key => %s, correlation_id => %s)",
-                       [receipt, f"sale-{sale['id']}", message["correlation_id"]])
+        cursor.execute(
+            "SELECT acemq.outbox_add('', 'receipts', %s, message_id => %s, ordering_key => %s, correlation_id => %s)",
+            [receipt, f"receipt-{sale['id']}-{sale['revision']}", f"sale-{sale['id']}", message["correlation_id"]])
 
 
 urlpatterns = [path("acemq/reports", endpoint("reports", handle))]

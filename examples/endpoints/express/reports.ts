@@ -24,8 +24,8 @@ async function handle(tx: PoolClient, message: Message): Promise<void> {
   );
   await tx.query(
     `SELECT acemq.outbox_add('', 'receipts', jsonb_build_object('id', $1::bigint, 'revision', $2::bigint),
-                             ordering_key => $3, correlation_id => $4)`,
-    [sale.id, sale.revision, `sale-${sale.id}`, message.correlation_id],
+                             message_id => $3, ordering_key => $4, correlation_id => $5)`,
+    [sale.id, sale.revision, `receipt-${sale.id}-${sale.revision}`, `sale-${sale.id}`, message.correlation_id],
   );
 }
 

@@ -23,8 +23,10 @@ async def handle(db: AsyncSession, message: Message) -> None:
            "deleted": message["type"] == "order.deleted"})
     receipt = json.dumps({"id": int(sale["id"]), "revision": int(sale["revision"])})
     await db.execute(
-        text("SELECT acemq.outbox_add('', 'receipts', :receipt, ordering_key => :key, correlation_id => :correlation)"),
-        {"receipt": receipt, "key": f"sale-{sale['id']}", "correlation": message["correlation_id"]})
+        text("SELECT acemq.outbox_add('', 'receipts', :receipt, message_id => :id, ordering_key => :key,"
+             " correlation_id => :correlation)"),
+        {"receipt": receipt, "id": f"receipt-{sale['id']}-{sale['revision']}", "key": f"sale-{sale['id']}",
+         "correlation": message["correlation_id"]})
 
 
 Session = async_sessionmaker(create_async_engine(os.environ["DATABASE_URL"]))

@@ -37,8 +37,10 @@ func handle(ctx context.Context, tx pgx.Tx, message Message) error {
 		return err
 	}
 	receipt := fmt.Sprintf(`{"id": %d, "revision": %d}`, sale.ID, sale.Revision)
-	_, err = tx.Exec(ctx, "SELECT acemq.outbox_add('', 'receipts', $1, ordering_key => $2, correlation_id => $3)",
-		receipt, fmt.Sprintf("sale-%d", sale.ID), message.CorrelationID)
+	_, err = tx.Exec(ctx,
+		"SELECT acemq.outbox_add('', 'receipts', $1, message_id => $2, ordering_key => $3, correlation_id => $4)",
+		receipt, fmt.Sprintf("receipt-%d-%d", sale.ID, sale.Revision), fmt.Sprintf("sale-%d", sale.ID),
+		message.CorrelationID)
 	return err
 }
 

@@ -19,6 +19,7 @@ Acemq\receive('reports', new PDO('pgsql:'), function (PDO $db, array $message): 
         WHERE sale_copies.revision < excluded.revision
     ')->execute([$sale['id'], $sale['total'] ?? null, $sale['revision'], (int) ($type === 'order.deleted')]);
     $receipt = json_encode(['id' => $sale['id'], 'revision' => $sale['revision']], JSON_THROW_ON_ERROR);
-    $db->prepare("SELECT acemq.outbox_add('', 'receipts', ?, ordering_key => ?, correlation_id => ?)")
-        ->execute([$receipt, "sale-{$sale['id']}", $message['correlation_id']]);
+    $receiptId = "receipt-{$sale['id']}-{$sale['revision']}";
+    $db->prepare("SELECT acemq.outbox_add('', 'receipts', ?, message_id => ?, ordering_key => ?, correlation_id => ?)")
+        ->execute([$receipt, $receiptId, "sale-{$sale['id']}", $message['correlation_id']]);
 });

@@ -18,7 +18,8 @@ class ReportsController < EndpointController
       SET total = excluded.total, revision = excluded.revision, deleted = excluded.deleted
       WHERE sale_copies.revision < excluded.revision
     SQL
-    query("SELECT acemq.outbox_add('', 'receipts', $1, ordering_key => $2, correlation_id => $3)",
-          sale.slice("id", "revision").to_json, "sale-#{sale['id']}", message["correlation_id"])
+    query("SELECT acemq.outbox_add('', 'receipts', $1, message_id => $2, ordering_key => $3, correlation_id => $4)",
+          sale.slice("id", "revision").to_json, "receipt-#{sale['id']}-#{sale['revision']}",
+          "sale-#{sale['id']}", message["correlation_id"])
   end
 end

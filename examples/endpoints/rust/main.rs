@@ -41,9 +41,11 @@ async fn handle(tx: &mut PgConnection, message: &Message) -> Result<()> {
     .execute(&mut *tx)
     .await?;
     sqlx::query(
-        "SELECT acemq.outbox_add('', 'receipts', $1, ordering_key => $2, correlation_id => $3)",
+        "SELECT acemq.outbox_add('', 'receipts', $1, message_id => $2, ordering_key => $3,
+                                 correlation_id => $4)",
     )
     .bind(serde_json::json!({"id": sale.id, "revision": sale.revision}))
+    .bind(format!("receipt-{}-{}", sale.id, sale.revision))
     .bind(format!("sale-{}", sale.id))
     .bind(&message.correlation_id)
     .execute(&mut *tx)

@@ -44,7 +44,9 @@ public class Reports {
             WHERE sale_copies.revision < excluded.revision""")
             .params(sale.id(), sale.total(), sale.revision(), "order.deleted".equals(message.type())).update();
         var receipt = json.writeValueAsString(Map.of("id", sale.id(), "revision", sale.revision()));
-        db.sql("SELECT acemq.outbox_add('', 'receipts', ?, ordering_key => ?, correlation_id => ?)")
-            .params(receipt, "sale-" + sale.id(), message.correlationId()).query(String.class).single();
+        db.sql("SELECT acemq.outbox_add('', 'receipts', ?, message_id => ?, ordering_key => ?, correlation_id => ?)")
+            .params(receipt, "receipt-" + sale.id() + "-" + sale.revision(), "sale-" + sale.id(),
+                    message.correlationId())
+            .query(String.class).single();
     }
 }

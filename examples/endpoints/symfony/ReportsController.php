@@ -33,8 +33,8 @@ final class ReportsController extends EndpointController
         ', [$sale['id'], $sale['total'] ?? null, $sale['revision'], (int) ($type === 'order.deleted')]);
         $receipt = json_encode(['id' => $sale['id'], 'revision' => $sale['revision']], JSON_THROW_ON_ERROR);
         $this->db->executeQuery(
-            "SELECT acemq.outbox_add('', 'receipts', ?, ordering_key => ?, correlation_id => ?)",
-            [$receipt, "sale-{$sale['id']}", $message['correlation_id']],
+            "SELECT acemq.outbox_add('', 'receipts', ?, message_id => ?, ordering_key => ?, correlation_id => ?)",
+            [$receipt, "receipt-{$sale['id']}-{$sale['revision']}", "sale-{$sale['id']}", $message['correlation_id']],
         );
     }
 }
