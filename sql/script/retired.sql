@@ -12,6 +12,7 @@ AS $$
         '_begin_move(acemq.consumer, acemq.consumer)',
         '_begin_moves(text)',
         '_bindings_around(text)',
+        '_changed_options(acemq.consumer)',
         '_choose_messages(timestamptz, text, integer, bigint, bigint[], bigint[], bigint)',
         '_choose_messages(timestamptz, text, integer, bigint, bigint[], bigint[], jsonb)',
         '_consume_copy(uuid, text, text, bytea, bytea, bigint, text, acemq.message, bytea, text, text, text, text)',
@@ -31,6 +32,7 @@ AS $$
         '_declaration_requests(boolean, text[])',
         '_declare_binding(text, text, text, jsonb, boolean)',
         '_deploy_warning(text, text)',
+        '_endpoint_newer_defaults(jsonb, jsonb)',
         '_endpoint_refusal(text, acemq.message, bytea)',
         '_find_dead_letters(text)',
         '_guard_new_events(text, jsonb)',
@@ -117,7 +119,8 @@ AS $$
         '_test_set_aside(bigint, acemq.consumer, acemq.message, boolean, text, text)',
         '_topology_definitions()',
         '_update_guards(text, jsonb)',
-        '_version_before_break(text, text)'
+        '_version_before_break(text, text)',
+        '_warn_of_order(text)'
     ]), to_regclass('acemq.settings') IS NULL
     UNION ALL
     -- Only the plain install had these.

@@ -37,7 +37,7 @@ def refusal(db, function, *arguments, **options):
 
 
 def definition(db):
-    return db.value("SELECT jsonb_strip_nulls(to_jsonb(c) - 'id') FROM acemq.consumer c")
+    return db.value("SELECT jsonb_strip_nulls(to_jsonb(c) - 'id' - 'given_options') FROM acemq.consumer c")
 
 
 def test_defaults(db):

@@ -1,23 +1,5 @@
 -- What a consumer's definition has to fulfil.  The functions of consumer_manage.sql call these as the owner.
 
--- This is the list of options: consumer_define() accepts these keys, and definitions() prints them.  Each is a column
--- of acemq.consumer.  The default of run_as is the caller.  _consumer_checked() sets those that depend on the handler
--- or on other options.
-CREATE OR REPLACE FUNCTION acemq._consumer_defaults(name text, is_stream boolean, batch_size integer = NULL) RETURNS jsonb
-    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
-AS $$
-    SELECT jsonb_build_object(
-        'concurrency', 1, 'batch_size', NULL,
-        'prefetch', CASE WHEN batch_size IS NULL THEN 100 ELSE least(greatest(4::bigint * batch_size, 1000), 20000) END,
-        'max_attempts', 1, 'retry_delay', '1 s', 'retry_backoff', 2,
-        'retry_delay_max', '5 min', 'give_up_after', NULL, 'timeout', '30 s',
-        'idempotency_key', 'id', 'idempotency_scope', name, 'ordered_by', NULL,
-        'run_as', NULL, 'log', false, 'mode', 'handle', 'pipeline', NULL, 'slip_form', NULL,
-        'stream_offset', NULL, 'on_error', CASE WHEN is_stream THEN 'stop' END, 'stop_after', 1,
-        'dead_letters', 'queue')
-$$;
-COMMENT ON FUNCTION acemq._consumer_defaults IS 'internal: all options of a consumer, with their defaults';
-
 CREATE OR REPLACE FUNCTION acemq._consumer_require(valid boolean, argument text, value anyelement, hint text) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -240,10 +222,7 @@ BEGIN
                       ELSE format('%I.%I', f.nspname, f.proname) END;
     c.takes_message := f.argument IN ('acemq.message'::regtype, 'acemq.message[]'::regtype);
     c.takes_body := f.argument = 'bytea'::regtype;
-    c.batch_size := coalesce(c.batch_size, c.shared_calls, CASE WHEN takes_array THEN 100 END);
-    c.prefetch := coalesce(c.prefetch, (acemq._consumer_defaults(c.name, false, c.batch_size) ->> 'prefetch')::int);
-    -- The later messages of a key would overtake a dead letter.  A responder's caller is told of a failure.
-    c.on_error := coalesce(c.on_error, CASE WHEN c.ordered_by IS NOT NULL AND c.mode IN ('handle', 'step') THEN 'stop' END);
+    c := acemq._consumer_completed(c, takes_array);
 
     PERFORM acemq._consumer_check_options(c);
     PERFORM acemq._consumer_check_waits(c);

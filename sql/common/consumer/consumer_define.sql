@@ -35,6 +35,26 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_given_options IS 'internal: checks the keys and types of options, and drops those that are null';
 
+-- `old` is the consumer as a release before 4.0.0 has stored it.  If both defaults apply, the first
+-- option undoes both.
+CREATE OR REPLACE FUNCTION acemq._notice_of_new_defaults(c acemq.consumer, old acemq.consumer)
+    RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._notice(
+        format('consumer "%s" gets new defaults: %s', c.name, string_agg(change, ', and ')),
+        concat_ws('  ', format('To keep it as it was, give it the option %s.', min(former)), min(remark)))
+    FROM (VALUES ((old.dead_letters, c.dead_letters) = ('queue', 'table')
+                  AND 'dead_letters' <> ALL (c.given_options),
+                  'its dead letters go to acemq.dead_letters', '"dead_letters": "queue"',
+                  'Dead letters that wait in its queues stay there.'),
+                 (old.ordered_by IS NULL AND acemq._has_default_order(c),
+                  'it keeps the order of each ordering_key', '"ordered_by": "none"', NULL))
+         AS defaults (applies, change, former, remark)
+    WHERE applies HAVING count(*) > 0
+$$;
+COMMENT ON FUNCTION acemq._notice_of_new_defaults IS
+    'internal: says which defaults of 4.0.0 change a consumer that was stored earlier';
+
 CREATE OR REPLACE FUNCTION acemq._consumer_define(caller acemq._caller, name text, queue text, handler regproc, options jsonb)
 RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -62,6 +82,7 @@ BEGIN
     IF c.deploy IS NOT NULL AND c.queue <> existing.queue AND coalesce(c.stream_offset, existing.stream_offset) IS NULL THEN
         c.moving_from := array_remove(array_remove(c.moving_from, c.queue), existing.queue) || existing.queue;
     END IF;
+    PERFORM acemq._notice_of_new_defaults(c, existing) WHERE existing.given_options IS NULL;
     PERFORM acemq._consumer_update(c);
     PERFORM acemq._warn_of_kept_queue(c, is_new => false) WHERE c.queue <> existing.queue;
 

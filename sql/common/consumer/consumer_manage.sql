@@ -51,44 +51,6 @@ $$;
 COMMENT ON FUNCTION acemq._consumer_check_no_view IS
     'internal: refuses a change that would leave the triggers of a view without their consumer';
 
-CREATE OR REPLACE FUNCTION acemq._consumer_with_options(c acemq.consumer, options jsonb) RETURNS acemq.consumer
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    c := jsonb_populate_record(c, options);
-    IF NOT jsonb_exists(options, 'retry_delay_max') THEN
-        c.retry_delay_max := greatest(c.retry_delay_max, c.retry_delay);
-    END IF;
-    c.give_up_after := nullif(c.give_up_after, '0');
-    c.ordered_by := nullif(c.ordered_by, 'none');
-    c.mode := lower(c.mode COLLATE "C");
-    c.pipeline := nullif(c.pipeline, '');
-    c.slip_form := nullif(lower(c.slip_form COLLATE "C"), '');
-    c.on_error := lower(c.on_error COLLATE "C");
-    c.dead_letters := lower(c.dead_letters COLLATE "C");
-    PERFORM acemq._consumer_check_supported(c);
-    RETURN c;
-END
-$$;
-COMMENT ON FUNCTION acemq._consumer_with_options IS 'internal: a consumer with these options, as they are stored';
-
--- For a consumer that gets ordered_by, or is asked to hold.  `options` are those that the caller has given.
--- With "dead_letters": "queue" or a stop_after it stops instead, as _consumer_checked() decides.
-CREATE OR REPLACE FUNCTION acemq._consumer_with_hold(c acemq.consumer, options jsonb) RETURNS acemq.consumer
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    IF c.ordered_by IS NOT NULL AND c.mode IN ('handle', 'step')
-       AND coalesce(lower(options ->> 'dead_letters' COLLATE "C"), 'table') = 'table'
-       AND (c.on_error = 'hold' OR c.on_error IS NULL AND options ->> 'stop_after' IS NULL) THEN
-        c.on_error := 'hold';
-        c.dead_letters := 'table';
-    END IF;
-    RETURN c;
-END
-$$;
-COMMENT ON FUNCTION acemq._consumer_with_hold IS 'internal: a consumer with what ordered_by implies';
-
 CREATE OR REPLACE FUNCTION acemq._consumer_new(caller name, name text, queue text, handler regproc, options jsonb)
 RETURNS acemq.consumer
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -96,18 +58,18 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     stream_offset constant text := options ->> 'stream_offset';
-    c acemq.consumer := jsonb_populate_record(NULL::acemq.consumer, acemq._consumer_defaults(name, stream_offset IS NOT NULL)
-        || jsonb_build_object('name', name, 'id', gen_random_uuid(), 'queue', queue, 'paused', false, 'run_as', caller,
-                              'prefetch', NULL)
-        || acemq._endpoint_defaults(handler = 'acemq.endpoint'::regproc));
+    c acemq.consumer := acemq._consumer_from_options(name, handler = 'acemq.endpoint'::regproc, options);
     is_stream constant boolean :=
         (SELECT d.definition ->> 'type' = 'stream' FROM acemq.declaration d WHERE d.kind = 'queue' AND d.name = queue);
 BEGIN
-    c.retry_delay := greatest(least(c.retry_delay, (options ->> 'retry_delay_max')::interval), '0');
+    c.id := gen_random_uuid();
+    c.queue := queue;
+    c.paused := false;
+    c.run_as := coalesce(c.run_as, caller);
     IF stream_offset IS NOT NULL THEN
         c.stream_offset := acemq._stream_offset(stream_offset);
     END IF;
-    c := acemq._consumer_with_hold(acemq._consumer_with_options(c, options - 'stream_offset'), options);
+    PERFORM acemq._consumer_check_supported(c);
     c := acemq._consumer_checked(caller, c, handler);
 
     -- Read as a queue, a stream would keep no position and grow by every retry.
@@ -223,7 +185,9 @@ AS $$
 #variable_conflict use_variable
 DECLARE
     c constant acemq.consumer := acemq._consumer_new(caller, name, queue, handler, options);
+    only_of_define constant text[] := '{dead_letters, stop_after, shared_calls}';
     existing acemq.consumer;
+    uncompared jsonb;
 BEGIN
     PERFORM acemq._deploy_note('consumer', name);
     -- The existing one may be dropped or replaced while this waits for it.
@@ -235,24 +199,12 @@ BEGIN
         EXIT WHEN FOUND;
     END LOOP;
     -- The same definition again changes nothing, so that a migration can be rerun.
-    existing.dead_letters := c.dead_letters;  -- only consumer_define() has these options
-    existing.stop_after := c.stop_after;
-    IF (existing.on_error IS NULL OR existing.on_error = 'stop' AND c.on_error = 'hold')
-       AND c.ordered_by IS NOT NULL AND options ->> 'on_error' IS NULL THEN
-        existing.on_error := c.on_error;  -- it was stored with an earlier default
-    ELSIF existing.idempotency_key = 'none' AND c.stream_offset IS NOT NULL AND options ->> 'idempotency_key' IS NULL THEN
-        existing.idempotency_key := c.idempotency_key;  -- likewise
-    END IF;
-    existing := jsonb_populate_record(existing,
-        acemq._endpoint_newer_defaults(to_jsonb(existing), to_jsonb(c))
-        - ARRAY(SELECT jsonb_object_keys(jsonb_strip_nulls(options))));
-    IF existing.shared_calls IS NOT NULL
-       AND to_jsonb(c.prefetch) = acemq._consumer_defaults(name, false) -> 'prefetch'
-       AND to_jsonb(existing.prefetch) = acemq._consumer_defaults(name, false, existing.shared_calls) -> 'prefetch' THEN
-        existing.prefetch := c.prefetch;  -- both are defaults
-    END IF;
-    existing.shared_calls := c.shared_calls;
-    IF acemq._consumer_in_place_of(c, existing) IS DISTINCT FROM existing THEN
+    SELECT jsonb_object_agg(key, value) INTO uncompared FROM jsonb_each(to_jsonb(c))
+    WHERE key = ANY (acemq._options_left_open(to_jsonb(existing), to_jsonb(c)) || only_of_define)
+       OR key = 'given_options';
+    IF acemq._consumer_signature(c) <> acemq._consumer_signature(existing)
+       OR acemq._consumer_in_place_of(c, existing) IS DISTINCT FROM jsonb_populate_record(existing, uncompared)
+    THEN
         RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists with another definition', name),
             HINT = 'Change it with acemq.consumer_alter(), or replace it with acemq.consumer_define().';
     END IF;
@@ -268,6 +220,7 @@ DECLARE
     c acemq.consumer := acemq._consumer_with_options(stored, options);
     acting_role name := caller;
 BEGIN
+    PERFORM acemq._consumer_check_supported(c);
     PERFORM acemq._consumer_require(c.stream_offset IS NOT DISTINCT FROM stored.stream_offset, 'stream_offset',
                                     c.stream_offset, 'Move a stream reader with acemq.consumer_seek().');
     PERFORM acemq._consumer_check_no_view(name) WHERE handler <> acemq._consumer_function(c);
@@ -280,6 +233,9 @@ BEGIN
     IF NOT acemq._takes_array(handler) THEN
         c.batch_size := NULL;
     END IF;
+    IF acemq._has_default_order(c) AND NOT acemq._is_ordinary_consumer(c) THEN
+        c.ordered_by := NULL;
+    END IF;
     IF stored.ordered_by IS NULL OR c.on_error = 'hold' THEN
         c := acemq._consumer_with_hold(c, options);
     END IF;
@@ -291,7 +247,7 @@ BEGIN
     IF c.on_error <> 'stop' THEN
         c.stop_after := 1;
     END IF;
-    IF NOT jsonb_exists(options, 'prefetch') THEN
+    IF NOT jsonb_exists(options, 'prefetch') AND ('prefetch' = ANY (c.given_options)) IS NOT TRUE THEN
         c.prefetch := nullif(c.prefetch, (acemq._consumer_defaults(
             name, false, coalesce(stored.batch_size, stored.shared_calls)) ->> 'prefetch')::int);
     END IF;

@@ -26,13 +26,14 @@ COMMENT ON FUNCTION acemq._consumer_moved_back IS 'internal: the trigger moved_b
 -- ---- beginning a move ----
 
 -- Only the broker knows whether the queues are empty, and that can change until the commit.
-CREATE OR REPLACE FUNCTION acemq._warn_of_order(message text) RETURNS text
+CREATE OR REPLACE FUNCTION acemq._warn_of_order(message text, is_default_order boolean) RETURNS text
     LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT acemq._warn(message,
         'Before this deploy, stop the senders and let the queues drain, the one with the older messages first, until no '
         'key is held either: see acemq.held_messages, and ordering_key in acemq.dead_letters.  Send again '
-        'when acemq.topology_wait() has returned.  That is safe, although this warning still appears.')
+        'when acemq.topology_wait() has returned.  That is safe, although this warning still appears.'
+        || acemq._default_order_hint(is_default_order))
 $$;
 COMMENT ON FUNCTION acemq._warn_of_order IS 'internal: warns that a deploy can change the order of the messages that wait in queues';
 
@@ -65,7 +66,8 @@ BEGIN
         -- A merge.  Each queue may have messages that are older than some in the other.
         RETURN QUERY SELECT acemq._warn_of_order(
             format('consumer "%s" finishes queue "%s" before queue "%s", and may handle messages out of order',
-                   c.name, queues[cardinality(queues)], old.queue))
+                   c.name, queues[cardinality(queues)], old.queue),
+            acemq._has_default_order(c))
         WHERE c.ordered_by IS NOT NULL AND coalesce(c.stream_offset, old.stream_offset) IS NULL
           AND old.queue <> queues[cardinality(queues)];
 
@@ -80,8 +82,9 @@ BEGIN
                 RETURN NEXT format('it leaves the messages of queue "%s" to the consumer that reads it now', earlier);
                 RETURN QUERY SELECT acemq._warn_of_order(
                     format('consumer "%s" leaves queue "%s" unfinished to "%s", so they may handle messages out of order',
-                           c.name, earlier, min(name)))
-                FROM acemq.consumer WHERE queue = earlier HAVING coalesce(c.ordered_by, min(ordered_by)) IS NOT NULL;
+                           c.name, earlier, min(name)),
+                    acemq._has_default_order(c) OR bool_or(acemq._has_default_order(reader)))
+                FROM acemq.consumer reader WHERE queue = earlier HAVING coalesce(c.ordered_by, min(ordered_by)) IS NOT NULL;
             ELSE
                 queues := queues || earlier;
                 RETURN QUERY SELECT acemq._warn(
@@ -93,7 +96,8 @@ BEGIN
                 RETURN QUERY SELECT acemq._warn(
                     format('consumer "%s" may swap messages that are sent while the bindings of queue "%s" are removed one by one',
                            c.name, earlier),
-                    'Run such a deploy while nothing is sent to that queue, or first replace its bindings by a single one.')
+                    'Run such a deploy while nothing is sent to that queue, or first replace its bindings by a single one.'
+                    || acemq._default_order_hint(acemq._has_default_order(c)))
                 FROM acemq.declaration
                 WHERE c.ordered_by IS NOT NULL AND earlier = old.queue
                   AND kind = 'binding' AND definition @> jsonb_build_object('queue', earlier, 'bound', false)

@@ -30,32 +30,6 @@ $$;
 COMMENT ON FUNCTION acemq._endpoint_defaults IS
     'internal: the defaults in which an endpoint differs from _consumer_defaults()';
 
--- Before 3.0.0, an endpoint had ten attempts, at most five minutes apart.  A definition that named
--- neither option has not changed since.  Both arguments are definitions of any kind.
-CREATE OR REPLACE FUNCTION acemq._endpoint_newer_defaults(stored jsonb, wanted jsonb) RETURNS jsonb
-    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    defaults constant jsonb := acemq._endpoint_defaults(true);
-    delay interval;
-    newer jsonb := jsonb '{}';
-BEGIN
-    IF acemq._is_endpoint(stored ->> 'handler') IS NOT TRUE THEN
-        RETURN newer;
-    END IF;
-    IF stored -> 'max_attempts' = '10' AND wanted -> 'max_attempts' = defaults -> 'max_attempts' THEN
-        newer := newer || jsonb_build_object('max_attempts', wanted -> 'max_attempts');
-    END IF;
-    delay := (stored ->> 'retry_delay')::interval;
-    IF (stored ->> 'retry_delay_max')::interval = greatest('5 min', delay)
-       AND (wanted ->> 'retry_delay_max')::interval = (defaults ->> 'retry_delay_max')::interval THEN
-        newer := newer || jsonb_build_object('retry_delay_max', wanted -> 'retry_delay_max');
-    END IF;
-    RETURN newer;
-END $$;
-COMMENT ON FUNCTION acemq._endpoint_newer_defaults IS
-    'internal: the options in which an endpoint is stored with an earlier default, and wanted with today''s';
-
 CREATE OR REPLACE FUNCTION acemq._endpoint_handler(c acemq.consumer) RETURNS text
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$

@@ -4,8 +4,8 @@
 -- follows an index, and sorting is turned off.
 
 -- The rows of a consumer that was dropped are the front of its queue, so the next consumer of that
--- queue gets them.  With `most`, it gets only some of them, and must ask again.
-CREATE OR REPLACE FUNCTION acemq._held_adopt(c acemq.consumer, most integer = NULL) RETURNS boolean
+-- queue gets them.  Unless `most` is null, it gets only some of them, and must ask again.
+CREATE OR REPLACE FUNCTION acemq._held_adopt(c acemq.consumer, most integer) RETURNS boolean
     LANGUAGE plpgsql
 AS $$
 DECLARE

@@ -134,26 +134,13 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._named_schema_definitions IS 'internal: the statements with which a deploy names its JSON schemas';
 
-CREATE OR REPLACE FUNCTION acemq._changed_options(c acemq.consumer) RETURNS jsonb
-    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
-AS $$
-    SELECT jsonb_object_agg(option, given -> option)
-    FROM coalesce(c.batch_size, c.shared_calls) size,
-         jsonb_concat(to_jsonb(c), jsonb_build_object('batch_size', size)) given,
-         jsonb_concat(acemq._consumer_defaults(c.name, c.stream_offset IS NOT NULL, size),
-                      acemq._endpoint_defaults(acemq._is_endpoint(c.handler))) defaults,
-         jsonb_object_keys(defaults) option
-    WHERE given -> option <> to_jsonb(jsonb_populate_record(c, defaults)) -> option
-$$;
-COMMENT ON FUNCTION acemq._changed_options IS 'internal: the options of a consumer that differ from their defaults, and run_as';
-
 CREATE OR REPLACE FUNCTION acemq._consumer_definitions(of_deploy text) RETURNS SETOF text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT statement FROM acemq.consumer c, LATERAL (
         SELECT 1, acemq._statement('consumer_define', acemq._literal(name), acemq._literal(queue),
                                    acemq._literal(acemq._consumer_signature(c)) || '::regprocedure',
-                                   acemq._literal(acemq._changed_options(c)::text))
+                                   acemq._literal(acemq._options_to_recreate(c)::text))
         UNION ALL
         SELECT 2, acemq._defer_statement(name, event) FROM jsonb_object_keys(deferred) event
     ) AS statements (part, statement)
@@ -186,7 +173,7 @@ AS $$
         UNION ALL
         SELECT 2, acemq._statement('consumer_alter', acemq._literal(c.name),
                                    string_agg(acemq._named_argument(key, value), ', ' ORDER BY key COLLATE "C"))
-        FROM jsonb_each_text(acemq._changed_options(c) - '{run_as, mode, idempotency_key}'::text[]) HAVING count(*) > 0
+        FROM jsonb_each_text(acemq._options_to_recreate(c) - '{run_as, mode, idempotency_key}'::text[]) HAVING count(*) > 0
     ) AS statements (part, statement)
     ORDER BY s.name, part
 $$;

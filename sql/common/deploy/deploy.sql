@@ -166,7 +166,7 @@ AS $$
     SELECT string_agg(format('%s from %s to %s', key, coalesce(b.value, 'null'), coalesce(a.value, 'null')), ', '
                       ORDER BY key COLLATE "C")
     FROM jsonb_each(before) b FULL JOIN jsonb_each(after) a USING (key)
-    WHERE key <> 'moving_from' AND b.value::text IS DISTINCT FROM a.value::text
+    WHERE key NOT IN ('moving_from', 'given_options') AND b.value::text IS DISTINCT FROM a.value::text
 $$;
 COMMENT ON FUNCTION acemq._differences IS 'internal: describes how a definition has changed; null if it has not';
 

@@ -20,18 +20,12 @@ END
 $$;
 COMMENT ON FUNCTION acemq._set_owner IS 'internal: gives a definition to a deploy';
 
--- Before 3.0.0, ordered_by implied stop, and endpoints had other defaults.  Two files that agreed
--- then have not changed since.
+-- Two files that agreed under the defaults of an earlier release still do.
 CREATE OR REPLACE FUNCTION acemq._changes_what_it_takes(before jsonb, after jsonb) RETURNS boolean
-    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-BEGIN
-    IF before @> '{"on_error": "stop"}' AND after @> '{"on_error": "hold"}' THEN
-        before := before || '{"on_error": "hold", "dead_letters": "table"}';
-    END IF;
-    before := before || acemq._endpoint_newer_defaults(before, after);
-    RETURN acemq._differences(before, after) IS NOT NULL;
-END
+    SELECT acemq._differences(before - left_open, after - left_open) IS NOT NULL
+    FROM acemq._options_left_open(before, after) left_open
 $$;
 COMMENT ON FUNCTION acemq._changes_what_it_takes IS 'internal: whether two deploys disagree about a definition';
 

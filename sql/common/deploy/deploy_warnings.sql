@@ -184,7 +184,8 @@ BEGIN
         -- messages itself.
         PERFORM acemq._warn_of_order(
             format('consumer "%s" takes messages over from "%s", and may handle them out of order',
-                   (s.taker).name, (s.giver).name))
+                   (s.taker).name, (s.giver).name),
+            acemq._has_default_order(s.taker))
         WHERE (s.taker).ordered_by IS NOT NULL
           AND NOT ((s.taker).paused AND (s.taker).ordered_by = 'routing_key'
                    AND successions #> ARRAY[(s.taker).name, 'was', '0'] IS NULL);

@@ -137,7 +137,8 @@ BEGIN
                         RETURNING f.consumer)
         SELECT bool_or(consumer @> '{"paused": true}') INTO was_paused FROM former;
         c := acemq._consumer_new(caller, name, acemq._state_queue(key), 'acemq._state_handle',
-                                 acemq._state_options() || jsonb_build_object('run_as', role));
+                                 acemq._state_options()
+                                 || jsonb_build_object('run_as', role, 'ordered_by', 'none'));
         IF NOT acemq._consumer_insert(c) THEN
             RAISE duplicate_object USING MESSAGE = format('consumer "%s" already exists', name),
                 HINT = 'The view needs that name. Drop the consumer, or use another name.';
