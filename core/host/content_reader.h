@@ -26,4 +26,7 @@ extern bool content_has_schema(const Received *message);
 /* A field of the payload as text, like #>>; NULL if it is missing, null or empty. */
 extern char *content_field(const Content *content, char *const *path, int depth);
 
+/* A field of an Avro payload as JSON in UTF-8, as json_field() would find it; absent if it is missing. */
+extern WireBytes content_field_as_json(const Content *content, char *const *path, int depth);
+
 #endif /* ACEMQ_CONTENT_READER_H */

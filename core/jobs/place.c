@@ -21,10 +21,14 @@
 /* The payload of a held message is only for a person to read, which does not justify parsing a larger one. */
 #define MAX_SHOWN_PAYLOAD (1024 * 1024)
 
+/* Of selector_hash().  With a new one, the stored rows are sorted anew. */
+#define LANE_VERSION 2
+
 int32
 place_rule(const char *host, const char *ordered_by, const char *key, const char *scope)
 {
-	const char *rule = psprintf("%s %d %s\n%s\n%s", host, server_text_encoding(), ordered_by, key, scope);
+	const char *rule =
+	    psprintf("%d %s %d %s\n%s\n%s", LANE_VERSION, host, server_text_encoding(), ordered_by, key, scope);
 
 	/* Zero is for rows whose lane no receiver has computed. */
 	return (int32) hash_bytes_extended((const unsigned char *) rule, (int) strlen(rule), 0) | 1;

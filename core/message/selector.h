@@ -20,20 +20,32 @@ extern bool selector_names_field(const Selector *selector);
 /* False for NULL. */
 extern bool selector_reads_payload(const Selector *selector);
 
-/* The key in the database encoding; NULL if a part is missing or empty.  In a transaction. */
+/* Is it the header in which the sender's ordering key travels?  False for NULL. */
+extern bool selector_is_default_order(const Selector *selector);
+
+/* The idempotency key in the database encoding; NULL if a part is missing, null or empty.  In a transaction. */
 extern char *selector_key(const Selector *selector, const Received *message, const Content *content);
 
-/* The same for a person to read, with commas between the parts.  It reads the body itself, and fetches nothing. */
+/*
+ * The ordering key for a person to read, as the message spells it and with commas between
+ * the parts; NULL if it has none.  It reads the body itself, and fetches nothing.
+ */
 extern char *selector_describe(const Selector *selector, const Received *message);
 
+/* The message lacks the value, so it may have been meant for any key. */
+#define SELECTOR_MISSING UINT64CONST(0)
+
+/* The value is null, or the message lacks the header of the default order. */
+#define SELECTOR_NO_ORDER UINT64CONST(1)
+
 /*
- * Only a handler process may be able to read the payload: the worker neither
- * runs a fetch function nor waits for a shared file system.
+ * The body is broken JSON, or only a handler process may be able to read it: the
+ * worker neither runs a fetch function nor waits for a shared file system.
  */
 #define SELECTOR_UNKNOWN PG_UINT64_MAX
 
 /*
- * A hash of the key of a delivery; 0 if it has none.  No content raises an
+ * A hash of the ordering key of a delivery, or one of the three above.  No content raises an
  * error.  Needs a transaction and a snapshot only if selector_needs_transaction():
  * for a payload field behind a claim check, or in a database that is not UTF8.
  */

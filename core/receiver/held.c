@@ -603,10 +603,10 @@ put_sorted_row(StringInfo request, const ConsumerSpec *definition, const HeldRow
 	uint64 lane;
 
 	received_read(&message, row->exchange, row->routing_key, row->properties, row->body);
-	lane = ordered_by != NULL ? selector_hash(ordered_by, &message) : BACKLOG_NO_KEY;
+	lane = ordered_by != NULL ? selector_hash(ordered_by, &message) : SELECTOR_NO_ORDER;
 	if (lane == UNKNOWN_LANE)
 		return lane;
-	if (lane == BACKLOG_NO_KEY)
+	if (lane == SELECTOR_MISSING || lane == SELECTOR_NO_ORDER)
 		lane = KEYLESS_LANE;
 	put(request, NULL, "{");
 	put_int(request, "id", row->id);

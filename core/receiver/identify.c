@@ -8,13 +8,15 @@
 #include "expiry.h"
 #include "host/consumer_store.h"
 #include "stream.h"
+#include "wire/envelope.h"
 
 #include "common/hashfn.h"
 #include "utils/timestamp.h"
 
 #define STREAM_KEY UINT64CONST(1)
 
-StaticAssertDecl(SELECTOR_UNKNOWN == BACKLOG_UNKNOWN_KEY, "the backlog takes a selector's hash as it is");
+StaticAssertDecl(SELECTOR_UNKNOWN == BACKLOG_UNKNOWN_KEY && SELECTOR_MISSING == BACKLOG_NO_KEY,
+                 "the backlog takes a selector's hash as it is");
 
 typedef struct KeyLookup
 {
@@ -73,18 +75,13 @@ look_up_key(void *arg)
 	lookup->key = selector_hash(lookup->selector, &lookup->message);
 }
 
-uint64
-identify_ordering_key(const ConsumerSpec *definition, const BrokerDelivery *message)
+static uint64
+read_key(const Selector *ordered_by, const BrokerDelivery *message)
 {
 	KeyLookup lookup;
 	const char *error;
 
-	if (definition->is_stream)
-		return STREAM_KEY;
-	if (definition->ordered_by == NULL)
-		return BACKLOG_NO_KEY;
-
-	lookup.selector = definition->ordered_by;
+	lookup.selector = ordered_by;
 	received_read(&lookup.message, message->exchange, message->routing_key, message->properties,
 	              (WireBytes){message->body, (int) message->body_len});
 	if (!selector_needs_transaction(lookup.selector, &lookup.message))
@@ -92,4 +89,27 @@ identify_ordering_key(const ConsumerSpec *definition, const BrokerDelivery *mess
 	if (consumer_store_transact(look_up_key, &lookup, "reading an ordering key", &error) != STORE_DONE)
 		return BACKLOG_UNKNOWN_KEY;
 	return lookup.key;
+}
+
+/* Traffic without keys must not pay for parsing its headers here. */
+static bool
+lacks_default_key(const Selector *ordered_by, WireBytes properties)
+{
+	return selector_is_default_order(ordered_by) &&
+	       memmem(properties.data, properties.len, HEADER_ORDERING_KEY, strlen(HEADER_ORDERING_KEY)) == NULL;
+}
+
+uint64
+identify_ordering_key(const ConsumerSpec *definition, const BrokerDelivery *message, JobHeader *job)
+{
+	const Selector *ordered_by = definition->ordered_by;
+	uint64 key;
+
+	if (definition->is_stream)
+		return STREAM_KEY;
+	if (ordered_by == NULL)
+		return BACKLOG_NO_KEY;
+	key = lacks_default_key(ordered_by, message->properties) ? SELECTOR_NO_ORDER : read_key(ordered_by, message);
+	job->asks_no_order = key == SELECTOR_NO_ORDER;
+	return job->asks_no_order ? BACKLOG_NO_KEY : key;
 }

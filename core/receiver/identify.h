@@ -11,7 +11,7 @@
 /* Set the job's stream offset, fingerprint and times. */
 extern void identify_message(const ConsumerSpec *definition, const BrokerDelivery *message, JobHeader *job);
 
-/* Its key for backlog_add().  May run a transaction; leaks into the current memory context. */
-extern uint64 identify_ordering_key(const ConsumerSpec *definition, const BrokerDelivery *message);
+/* Its key for backlog_add(); also sets asks_no_order.  May run a transaction; leaks into the current memory context. */
+extern uint64 identify_ordering_key(const ConsumerSpec *definition, const BrokerDelivery *message, JobHeader *job);
 
 #endif /* ACEMQ_IDENTIFY_H */

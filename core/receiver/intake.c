@@ -330,11 +330,11 @@ intake_take_delivery(Subscription *subscription, const BrokerDelivery *message, 
 	}
 	else if (message->state != BROKER_DELIVERY_WHOLE)
 		stop_until_resumed(intake, "a message is too large for the worker's memory", clock);
-	else if (intake->phase == PHASE_DRAINING)
+	else if (intake->dropped) /* its selector is gone */
 		backlog_add(intake->backlog, delivery, BACKLOG_NO_KEY);
-	else if (!intake->attaching || attach_to_stream(intake, delivery, clock))
+	else if (intake->phase == PHASE_DRAINING || !intake->attaching || attach_to_stream(intake, delivery, clock))
 	{
-		uint64 key = identify_ordering_key(&intake->definition, message);
+		uint64 key = identify_ordering_key(&intake->definition, message, &delivery->job);
 
 		backlog_add(intake->backlog, delivery, key);
 		held_take_delivery(intake->held, delivery, key);
@@ -400,7 +400,7 @@ count_near_stop(Intake *intake, const JobResult *result)
 static void
 take_done(Intake *intake, Delivery *delivery, const JobResult *result, StepClock *clock)
 {
-	if (intake->phase == PHASE_CONSUMING && intake->definition.ordered_by != NULL)
+	if (intake->phase == PHASE_CONSUMING && intake->definition.ordered_by != NULL && !delivery->job.asks_no_order)
 		status_count_key(&intake->status, delivery->key != NULL);
 	backlog_remove(intake->backlog, delivery);
 	if (delivery != intake->check)

@@ -75,6 +75,12 @@ content_parse_as_avro(const Received *message, Content *content)
 	content->problem = "Avro needs the acemq extension";
 }
 
+WireBytes
+content_field_as_json(const Content *content, char *const *path, int depth)
+{
+	return WIRE_ABSENT;
+}
+
 /* Is it a sequence of JSON's tokens?  That spares the server an error for most text that is not labelled. */
 static bool
 has_json_tokens(WireBytes bytes)
@@ -97,10 +103,8 @@ content_parse_as_json(const Received *message, Content *content)
 	content->too_large = too_large && content_resembles_json(json);
 	if (content->problem != NULL)
 		return;
-	if (json.len >= UTF8_BOM_LEN && memcmp(json.data, UTF8_BOM, UTF8_BOM_LEN) == 0)
-		json = (WireBytes){json.data + UTF8_BOM_LEN, json.len - UTF8_BOM_LEN};
-	content->json = json;
-	if (!content_type_is_json(message->properties.content_type) && !has_json_tokens(json))
+	content->json = content_without_bom(json);
+	if (!content_type_is_json(message->properties.content_type) && !has_json_tokens(content->json))
 		content->problem = "the body is not JSON";
 }
 

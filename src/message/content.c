@@ -199,6 +199,29 @@ content_field(const Content *content, char *const *path, int depth)
 	return hex;
 }
 
+WireBytes
+content_field_as_json(const Content *content, char *const *path, int depth)
+{
+	Jsonb *field = content->payload;
+	JsonbValue scalar;
+
+	if (field == NULL)
+		return WIRE_ABSENT;
+	for (int i = 0; i < depth; i++)
+	{
+		Datum step = CStringGetTextDatum(path[i]);
+		bool missing;
+		Datum found = jsonb_get_element(field, &step, 1, &missing, false);
+
+		if (missing)
+			return WIRE_ABSENT;
+		field = DatumGetJsonbP(found);
+		if (JsonbExtractScalar(&field->root, &scalar) && scalar.type == jbvNull)
+			break;
+	}
+	return wire_bytes(server_text_to_utf8(JsonbToCString(NULL, &field->root, 0)));
+}
+
 /* ---- the body ---- */
 
 bool

@@ -7,6 +7,8 @@
  */
 #include "body_json.h"
 
+#include "message/unpack.h"
+
 #include "mb/pg_wchar.h"
 #include "utils/builtins.h"
 
@@ -15,9 +17,7 @@ body_to_jsonb(WireBytes json)
 {
 	char *string;
 
-	/* Some .NET publishers begin with a byte order mark, and RFC 8259 lets a parser ignore it. */
-	if (json.len >= UTF8_BOM_LEN && memcmp(json.data, UTF8_BOM, UTF8_BOM_LEN) == 0)
-		json = (WireBytes){json.data + UTF8_BOM_LEN, json.len - UTF8_BOM_LEN};
+	json = content_without_bom(json);
 	string = pg_any_to_server(json.data, json.len, PG_UTF8);
 	if (string == json.data)
 		string = pnstrdup(json.data, json.len);

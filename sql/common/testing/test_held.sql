@@ -10,12 +10,8 @@ CREATE OR REPLACE FUNCTION acemq._test_place(
     LANGUAGE plpgsql STABLE
 AS $$
 BEGIN
-    lane := hashtextextended(acemq._selected_key(c.ordered_by, m), 0);
-    lane_rule := hashtext('test_drain ' || c.ordered_by);
-    IF lane IS NOT NULL THEN
-        SELECT string_agg(acemq._selected_key(part, m), ', ' ORDER BY n) INTO ordering_key
-        FROM regexp_split_to_table(c.ordered_by, ', *') WITH ORDINALITY AS parts (part, n);
-    END IF;
+    SELECT k.lane, k.ordering_key INTO lane, ordering_key FROM acemq._test_ordering_key(c.ordered_by, m) k;
+    lane_rule := hashtext('test_drain 2 ' || c.ordered_by);
 END $$;
 COMMENT ON FUNCTION acemq._test_place IS
     'internal: the lane of a message in a drain, and its ordered_by value; null if it has none';
@@ -107,6 +103,56 @@ $$;
 COMMENT ON FUNCTION acemq._test_is_due IS
     'internal: whether a row is a held message that is due; without a time, one that has no delay';
 
+-- Gives the rows of the lane -1 their own lanes, up to the first one whose key stays unknown.
+CREATE OR REPLACE FUNCTION acemq._test_sort(c acemq.consumer) RETURNS SETOF bigint
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    d acemq.dead_letter;
+    row_id bigint;
+    m acemq.message;
+    place record;
+BEGIN
+    LOOP
+        d := acemq._test_first_held(c.id, -1);
+        EXIT WHEN d.id IS NULL OR acemq._test_has_stand_in(d);
+        row_id := acemq._test_add_stand_in(c, d, NULL);
+        m := (acemq._test_read(row_id, NULL, false)).message;
+        m.payload := d.payload;
+        m.body := d.body;
+        PERFORM acemq._test_withdraw(row_id);
+        place := acemq._test_place(c, m);
+        EXIT WHEN place.lane = -1;
+        -- A row that has lost its key gets a lane of its own.
+        place.lane := coalesce(place.lane, d.id);
+        UPDATE acemq.dead_letter r SET lane = place.lane, ordering_key = place.ordering_key
+        WHERE r.id = d.id;
+        RETURN NEXT place.lane;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._test_sort IS 'internal: sorts rows into their lanes, and returns those';
+
+CREATE OR REPLACE FUNCTION acemq._test_holds_known_key(consumer uuid) RETURNS boolean
+    LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM acemq.dead_letter d WHERE d.consumer_id = $1 AND d.lane < -1)
+        OR EXISTS (SELECT FROM acemq.dead_letter d WHERE d.consumer_id = $1 AND d.lane > -1);
+END $$;
+COMMENT ON FUNCTION acemq._test_holds_known_key IS 'internal: whether a consumer has rows outside the lane -1';
+
+-- A message whose key is unknown waits for all keys, and all later ones wait behind it.
+CREATE OR REPLACE FUNCTION acemq._test_lane_to_join(consumer uuid, own_lane bigint) RETURNS bigint
+    LANGUAGE sql
+AS $$
+    SELECT CASE WHEN own_lane IS NULL THEN NULL
+                WHEN (acemq._test_first_held(consumer, -1)).id IS NOT NULL THEN -1
+                WHEN (acemq._test_first_held(consumer, own_lane)).id IS NOT NULL THEN own_lane
+                WHEN own_lane = -1 AND acemq._test_holds_known_key(consumer) THEN -1 END
+$$;
+COMMENT ON FUNCTION acemq._test_lane_to_join IS
+    'internal: the lane in which a new message has to wait; null if it need not';
+
 -- All due rows get their stand-ins at once, or a long key would look like an endless loop.  Those that
 -- still have one from before the first row's failure get a new one, behind that row's.
 CREATE OR REPLACE FUNCTION acemq._test_release(consumer uuid, lane bigint, present timestamptz)
@@ -119,7 +165,16 @@ DECLARE
 BEGIN
     SELECT * INTO c FROM acemq.consumer t
     WHERE t.id = $1 AND NOT paused AND stopped IS NULL AND NOT acemq._is_endpoint(handler);
-    IF NOT FOUND OR d.id IS NULL OR NOT acemq._test_is_due(d, present) OR acemq._test_has_stand_in(d) THEN
+    IF NOT FOUND THEN
+        RETURN;
+    ELSIF lane = -1 THEN
+        PERFORM acemq._test_release(consumer, sorted, present) FROM acemq._test_sort(c) sorted;
+        d := acemq._test_first_held(consumer, lane);
+    ELSIF d.id IS NULL THEN
+        PERFORM acemq._test_release(consumer, -1, present);
+    END IF;
+    IF d.id IS NULL OR NOT acemq._test_is_due(d, present) OR acemq._test_has_stand_in(d)
+       OR lane = -1 AND acemq._test_holds_known_key(consumer) THEN
         RETURN;
     END IF;
     PERFORM acemq._test_on_outbox($q$
@@ -130,6 +185,7 @@ BEGIN
         EXIT WHEN NOT acemq._test_is_due(d, present);
         due_at := greatest(due_at, d.due_at);
         PERFORM acemq._test_add_stand_in(c, d, due_at);
+        EXIT WHEN d.lane = -1;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION acemq._test_release IS
@@ -139,22 +195,13 @@ COMMENT ON FUNCTION acemq._test_release IS
 CREATE OR REPLACE FUNCTION acemq._test_renew_lanes(c acemq.consumer) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     rule constant integer := (acemq._test_place(c, NULL)).lane_rule;
-    d acemq.dead_letter;
-    row_id bigint;
-    m acemq.message;
 BEGIN
-    FOR d IN SELECT * FROM acemq.dead_letter
-             WHERE consumer_id = c.id AND lane IS NOT NULL AND lane_rule <> rule
-    LOOP
-        row_id := acemq._test_add_stand_in(c, d, NULL);
-        m := (acemq._test_read(row_id, NULL, false)).message;
-        m.payload := d.payload;
-        PERFORM acemq._test_withdraw(row_id);
-        -- A row that has lost its key gets a lane of its own.
-        UPDATE acemq.dead_letter r
-        SET lane = coalesce(p.lane, d.id), lane_rule = rule, ordering_key = p.ordering_key
-        FROM acemq._test_place(c, m) p WHERE r.id = d.id;
-    END LOOP;
+    IF EXISTS (SELECT FROM acemq.dead_letter
+               WHERE consumer_id = c.id AND lane IS NOT NULL AND lane_rule <> rule) THEN
+        UPDATE acemq.dead_letter SET lane = -1, lane_rule = rule
+        WHERE consumer_id = c.id AND lane IS NOT NULL;
+        PERFORM acemq._test_sort(c);
+    END IF;
 END $$;
 COMMENT ON FUNCTION acemq._test_renew_lanes IS 'internal: computes the stale lanes of a consumer anew';
 
@@ -168,7 +215,7 @@ BEGIN
         RETURN;
     END IF;
     FOR c IN SELECT * FROM acemq.consumer WHERE stream_offset IS NULL ORDER BY name LOOP
-        PERFORM acemq._held_adopt(c), acemq._test_renew_lanes(c);
+        PERFORM acemq._held_adopt(c, NULL), acemq._test_renew_lanes(c);
     END LOOP;
     PERFORM acemq._test_release(consumer_id, lane, present)
     FROM (SELECT consumer_id, lane FROM acemq.dead_letter WHERE lane IS NOT NULL
@@ -186,6 +233,7 @@ DECLARE
     d acemq.dead_letter;
 BEGIN
     SELECT * INTO d.lane, d.lane_rule, d.ordering_key FROM acemq._test_place(c, m);
+    d.lane := coalesce(acemq._test_lane_to_join(c.id, d.lane), d.lane);
     d.message_id := m.id;
     d.correlation_id := m.correlation_id;
     d.type := m.type;
@@ -231,11 +279,14 @@ CREATE OR REPLACE FUNCTION acemq._test_key_waits(c acemq.consumer, m acemq.messa
     LANGUAGE plpgsql
 AS $$
 DECLARE
-    wanted constant text := (acemq._test_place(c, m)).ordering_key;
+    place constant record := acemq._test_place(c, m);
+    wanted constant text[] := acemq._test_shown_spelling(place.ordering_key);
 BEGIN
-    RETURN EXISTS (SELECT FROM acemq.dead_letter
-                   WHERE consumer_id = c.id AND lane IS NOT NULL AND ordering_key = wanted COLLATE "C"
-                     AND (kind <> 'held' OR due_at > clock_timestamp()));
+    RETURN place.lane IS NOT NULL AND EXISTS (
+        SELECT FROM acemq.dead_letter
+        WHERE consumer_id = c.id AND lane IS NOT NULL AND (kind <> 'held' OR due_at > clock_timestamp())
+          AND (place.lane = -1 OR lane = -1 AND ordering_key IS NULL
+               OR acemq._test_shown_spelling(ordering_key) = wanted COLLATE "C"));
 END $$;
 COMMENT ON FUNCTION acemq._test_key_waits IS
     'internal: whether a dead letter or a delay holds the key of a message';
