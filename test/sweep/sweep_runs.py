@@ -283,7 +283,7 @@ class Consuming(Run):
     def _judge(self, arrived):
         effects, dead = self._effects(), self._dead()
         self._expected.remove("b2")
-        if "ordered_by" not in self.site.scenario.options:
+        if self.site.scenario.options["ordered_by"] == "none":
             self._unordered = self._expected
         if sorted(effects) != sorted(self._expected):
             self._report("G11, the effects", effects or ["none"])
@@ -304,5 +304,5 @@ SCENARIOS = {scenario.name: scenario for scenario in [
     Scenario("consume", Consuming, 1, 16, "classic", {"on_error": "dead_letter", "ordered_by": "correlation_id"}),
     Scenario("consume-batches", Consuming, 1, 16, "quorum", {"on_error": "dead_letter",
                                                              "ordered_by": "correlation_id", "batch_size": 3}),
-    Scenario("consume-unordered", Consuming, 2, 16, "classic", {}),
+    Scenario("consume-unordered", Consuming, 2, 16, "classic", {"ordered_by": "none"}),
 ]}
