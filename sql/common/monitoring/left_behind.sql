@@ -42,7 +42,8 @@ BEGIN
                      'consumer_define', acemq._literal('drain ' || left(u.name, 30)), acemq._literal(u.name),
                      CASE WHEN last.name IS NULL THEN acemq._literal('YOUR_HANDLER')
                           ELSE acemq._literal(acemq._consumer_signature(last)) || '::regprocedure, ' || acemq._literal(
-                              (acemq._changed_options(last) || jsonb_build_object('idempotency_scope', last.idempotency_scope))::text) END) END,
+                              (acemq._options_to_recreate(last)
+                               || jsonb_build_object('idempotency_scope', last.idempotency_scope))::text) END) END,
             'Read docs/reference/doctor.md#unread-queues first, because a message can take effect twice.',
             CASE WHEN NOT is_declared THEN 'If the queue belongs to somebody else now, run '
                                            || acemq._statement('undeclare', '''queue''', acemq._literal(u.name)) END))
