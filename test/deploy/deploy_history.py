@@ -16,7 +16,7 @@ import re
 
 from checks import await_empty_outbox, await_until
 from consuming import WAIT, await_consumer, call, consumer
-from deploying import script, service, warnings_of, without_end
+from deploying import script, service, unordered, warnings_of, without_end
 from doctor import await_finding
 
 KEYS = ("placed", "paid")
@@ -40,10 +40,10 @@ def calls_of(file, is_plain):
     lines = service(f"ordered.{n % 3}", f"ordered{n % 2}", KEYS, f"on_ordered{n % 2}", "quorum",
                     ordered_by="payload:sender", idempotency_scope="ordered")
     for n, keys in LAYOUTS[file["parts"] % len(LAYOUTS)]:
-        lines += service(f"parts.{n}", f"parts{n}", keys, "on_parts", idempotency_scope="parts")
+        lines += unordered(f"parts.{n}", f"parts{n}", keys, "on_parts", idempotency_scope="parts")
     for n, keys in file["mail"]:
-        lines += service(f"mail.{n}", f"mail{n}", keys, "on_mail")
-    lines += service("nomad", "nomad", KEYS, "on_nomad") * file["nomad"]
+        lines += unordered(f"mail.{n}", f"mail{n}", keys, "on_mail")
+    lines += unordered("nomad", "nomad", KEYS, "on_nomad") * file["nomad"]
     lines += ["bind('mail.rare', 'orders', 'rare')", "declare_queue('mail.rare', 'classic')"] * file["rare"]
     if is_plain:
         return lines
@@ -118,7 +118,7 @@ class History:
     def deploy_to(self, fresh):
         fresh.sql(SCHEMA + self.script())
         if self.home == (self.db, "other"):
-            fresh.sql(script(*service("nomad", "nomad", KEYS, "on_nomad"), name="other") + ";" + self.script())
+            fresh.sql(script(*unordered("nomad", "nomad", KEYS, "on_nomad"), name="other") + ";" + self.script())
 
     # ---- steps that are safe ----
 
@@ -175,7 +175,7 @@ class History:
             if place == (self.db, "shop"):
                 self.deploy(nomad=present, allowed=allowed)
             else:
-                self.run(script(*service("nomad", "nomad", KEYS, "on_nomad") * present, name=name), db=db,
+                self.run(script(*unordered("nomad", "nomad", KEYS, "on_nomad") * present, name=name), db=db,
                          allowed=allowed)
 
         run(home, True)

@@ -18,7 +18,7 @@ import re
 
 from checks import await_until
 from consuming import WAIT, await_consumer, call
-from deploying import STRICT, script, service, warnings_of
+from deploying import STRICT, script, unordered, warnings_of
 
 KINDS = ("placed", "paid", "refunded", "shipped", "cancelled", "returned")
 NAMES = ("billing", "mail", "stock", "audit", "export", "search")
@@ -99,7 +99,7 @@ class Leftovers:
         self.log.append((step, "strict" * is_strict, [(s.name, s.queue, s.scope, s.handler, *sorted(s.kinds))
                                                       for s in self.file]))
         lines = [line for s in self.file
-                 for line in service(s.queue, s.name, sorted(s.kinds), s.handler, idempotency_scope=s.scope)]
+                 for line in unordered(s.queue, s.name, sorted(s.kinds), s.handler, idempotency_scope=s.scope)]
         warnings = warnings_of(self.db, STRICT * is_strict + script(*lines, *calls))
         self.log.append([w.splitlines()[0] for w in warnings])
         call(self.db, "topology_wait", "60 s")

@@ -87,6 +87,11 @@ def service(queue, name="billing", keys=("placed",), handler="handle", type="cla
             f"consumer_define('{name}', '{queue}', '{handler}', '{json.dumps(options)}')"]
 
 
+def unordered(*arguments, **options):
+    """The same for a consumer that keeps no order, and so can split, merge and move without a warning."""
+    return service(*arguments, **{"ordered_by": "none", **options})
+
+
 def application(queue):
     """The same without the consumer, for a queue that an application reads."""
     return service(queue)[:-1]

@@ -6,7 +6,7 @@ import pytest
 from cluster import fetch
 from consuming import call, handler
 from deploying import (LENIENT, advance, application, db_without_broker, deploy, reader, script, service, unbind,
-                       without_end)
+                       unordered, without_end)
 
 db = db_without_broker
 pytestmark = pytest.mark.both_installs
@@ -56,8 +56,9 @@ RELEASES = {
     "replaces the consumer": (BILLING, service("a", "new", handler="other", idempotency_scope="billing")),
     "adds a key": (service("a", idempotency_key="none"), BILLING),
     "adds a binding": ([*BILLING, unbind("a", "paid")], service("a", keys=["placed", "paid"])),
-    "splits the consumer": (service("a", keys=["placed", "paid"]),
-                            BILLING + service("b", "payments", ["paid"], "other", idempotency_scope="billing")),
+    "splits the consumer": (unordered("a", keys=["placed", "paid"]),
+                            unordered("a")
+                            + unordered("b", "payments", ["paid"], "other", idempotency_scope="billing")),
 }
 STREAM_RELEASES = {
     "adds a reader": ([*BILLING, unbind("s")], [*BILLING, *reader(handler="other"), "bind('s', 'orders', 'placed')"]),

@@ -7,7 +7,7 @@ import pytest
 
 from checks import await_until
 from consuming import WAIT, await_consumer, await_effects, call, handler, publish_numbers
-from deploying import STRICT, application, await_moved, deploy, script, send, service, warnings_of
+from deploying import STRICT, application, await_moved, deploy, script, send, service, unordered, warnings_of
 from wall_clock import clocked_database
 
 pytestmark = [pytest.mark.both_installs, pytest.mark.usefixtures("lenient")]
@@ -165,8 +165,8 @@ def test_topology_wait_fails_after_a_deploy_that_the_broker_refuses(db):
 
 
 @pytest.mark.parametrize("change", [
-    pytest.param(script(*service("q", "new", idempotency_scope="old")), id="renamed"),
-    pytest.param(script(*service("q", "stays")), id="one of two removed"),
+    pytest.param(script(*unordered("q", "new", idempotency_scope="old")), id="renamed"),
+    pytest.param(script(*unordered("q", "stays")), id="one of two removed"),
     pytest.param("SELECT acemq.consumer_drop('old'), acemq.consumer_define('new', 'q', 'handle')",
                  id="replaced by hand")])
 @pytest.mark.long_only
@@ -176,7 +176,7 @@ def test_the_subscriptions_of_a_removed_consumer_are_not_another_client(db, chan
         return db.value("SELECT consumers FROM acemq.queues WHERE name = 'q'")
 
     handler(db)
-    deploy(db, *service("q", "old", concurrency=2), *service("q", "stays"))
+    deploy(db, *unordered("q", "old", concurrency=2), *unordered("q", "stays"))
     await_until(lambda: subscriptions() == 3, WAIT, interval=0.5)
     db.sql(change)
     for (name,) in db.sql("SELECT name FROM acemq.consumers"):

@@ -7,7 +7,7 @@ import pytest
 
 from consuming import call, consumer, handler, role
 from deploying import (SAGA, add_dead_letter, advance, assert_warns, behind, changes, db_without_broker, declared,
-                       deploy, former, positions, reader, script, service, unbind, warnings_of, without_end)
+                       deploy, former, positions, reader, script, service, unbind, unordered, warnings_of, without_end)
 from doctor import findings
 
 pytestmark = pytest.mark.usefixtures("lenient")
@@ -90,16 +90,16 @@ def test_a_successor_gets_the_pause_the_queues_and_the_dead_letters(db):
 
 
 def test_a_merge_finishes_every_queue(db):
-    parts = [*service("a", "one", ["a"], idempotency_scope="s"), *service("b", "two", ["b"], idempotency_scope="s")]
+    parts = [*unordered("a", "one", ["a"], idempotency_scope="s"), *unordered("b", "two", ["b"], idempotency_scope="s")]
     deploy(db, *parts)
-    merged = service("a", "one", ["a", "b"], idempotency_scope="s")
+    merged = unordered("a", "one", ["a", "b"], idempotency_scope="s")
     assert_warns(db, f"BEGIN; {script(*merged)}; ROLLBACK")
     assert ("changed", "consumer", "one", 'it replaces consumer "two"; it first finishes "b"') in deploy(db, *merged)
     assert deploy(db, *merged) == []
     assert consumer(db, "one")["moving_from"] == ["b"]
     deploy(db, *parts)
     assert consumer(db, "one")["moving_from"] is consumer(db, "two")["moving_from"] is None
-    assert_warns(db, script(*service("c", "both", ["a", "b"])), 'than "one"', 'than "two"')
+    assert_warns(db, script(*unordered("c", "both", ["a", "b"])), 'than "one"', 'than "two"')
     assert sorted(consumer(db, "both")["moving_from"]) == ["a", "b"]
 
 
@@ -263,23 +263,23 @@ def test_which_consumers_are_duplicates(db):
 @pytest.mark.long_only
 def test_the_dangers_of_a_split(db):
     handler(db, name="other")
-    deploy(db, *service("a", keys=["order.*"]))
+    deploy(db, *unordered("a", keys=["order.*"]))
     shared = {"idempotency_scope": "billing"}
     for first, second, expected in [({}, {}, ["may take effect twice"]), ({}, shared, []),
                                     ({}, {**shared, "ordered_by": "routing_key"}, ["out of order"]),
                                     ({"handler": "other"}, shared, ["has a new handler"])]:
-        file = script(*service("a", keys=["order.placed"], **first),
-                      *service("b", "payments", ["order.paid"], **second), unbind("a", "order.*"))
+        file = script(*unordered("a", keys=["order.placed"], **first),
+                      *unordered("b", "payments", ["order.paid"], **second), unbind("a", "order.*"))
         assert_warns(db, f"BEGIN; {file}; ROLLBACK", *expected)
-    assert_warns(db, script(*service("b", keys=["order.*"]), *service("c", "unrelated", ["order.paid"], "other")))
+    assert_warns(db, script(*unordered("b", keys=["order.*"]), *unordered("c", "unrelated", ["order.paid"], "other")))
 
 
 def test_scheduled_messages_that_lose_their_binding(db):
-    deploy(db, *service("a", keys=["due", "unused"]))
+    deploy(db, *unordered("a", keys=["due", "unused"]))
     db.sql("SELECT acemq.schedule_in('1 hour', 'orders', 'due', '{}') FROM generate_series(1, 3)")
-    assert_warns(db, script(*service("b", keys=["due"]), unbind("a", "unused")))
-    assert_warns(db, script(*service("b", keys=["*"])))
-    assert_warns(db, script(*service("c", keys=["other"]), unbind("b", "*")),
+    assert_warns(db, script(*unordered("b", keys=["due"]), unbind("a", "unused")))
+    assert_warns(db, script(*unordered("b", keys=["*"])))
+    assert_warns(db, script(*unordered("c", keys=["other"]), unbind("b", "*")),
                  'will miss consumer "billing": 3 with routing key "due"')
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from consuming import call, consumer, handler, role
 from deploying import (SAGA, STRICT, add_dead_letter, advance, assert_warns, changes, declared, deploy, former,
-                       positions, reader, script, service, try_out, unbind, warnings_of)
+                       positions, reader, script, service, try_out, unbind, unordered, warnings_of)
 from doctor import findings
 
 pytestmark = pytest.mark.usefixtures("lenient")
@@ -79,25 +79,26 @@ def test_another_role_with_the_scope_gets_nothing(db):
 
 @pytest.mark.long_only
 def test_a_handler_that_gets_the_backlog_of_another_is_reported(db):
-    deploy(db, *service("a", keys=["order.paid"]))
+    deploy(db, *unordered("a", keys=["order.paid"]))
     for queue, keys, function, warns in [("b", ["order.refunded"], "other", True), ("a", ["order.x"], "other", True),
                                          ("b", ["order.*"], "other", False), ("b", ["order.paid"], "other", False),
                                          ("b", ["order.refunded"], "handle", False)]:
-        file = script(*service(queue, "new", keys, function, idempotency_scope="billing"),
+        file = script(*unordered(queue, "new", keys, function, idempotency_scope="billing"),
                       unbind("a", "order.paid"))
         assert ["were meant for" in warning for warning in try_out(db, file)[0]] == [True] * warns, (queue, keys)
 
-    moved = service("b", keys=["order.paid"])
-    newcomer = service("a", "new", ["order.refunded"], "other")
+    moved = unordered("b", keys=["order.paid"])
+    newcomer = unordered("a", "new", ["order.refunded"], "other")
     expected = '"new" may get messages that were meant for "billing", from queue "a"'
     assert expected in "".join(try_out(db, script(*moved, *newcomer))[0])
     deploy(db, *moved)
     assert_warns(db, script(*moved, *newcomer), expected)
 
     # A consumer that has been there all along is not the removed one, whatever their scopes are.
-    deploy(db, *moved, *service("a", "new", ["order.refunded"], "other", idempotency_scope="billing"))
+    deploy(db, *moved, *unordered("a", "new", ["order.refunded"], "other", idempotency_scope="billing"))
     deploy(db, *moved, unbind("a", "order.refunded"))
-    assert_warns(db, script(*service("a", keys=["order.paid"])), '"billing" may get messages that were meant for "new"')
+    assert_warns(db, script(*unordered("a", keys=["order.paid"])),
+                 '"billing" may get messages that were meant for "new"')
 
 
 def test_a_merge_without_a_shared_scope_is_reported(db):
@@ -158,10 +159,10 @@ def test_who_inherits_a_pause(db):
 
 
 def test_the_ordinary_recipes_pass_a_strict_deploy(db):
-    one = service("a", keys=["placed", "paid"])
-    split = service("a") + service("b", "payments", ["paid"], "other", idempotency_scope="billing")
-    retired = service("a") + service("b", "payments", ["paid"], "other")
-    renamed = service("c", "invoicing", ["placed", "paid"], "other", idempotency_scope="billing")
+    one = unordered("a", keys=["placed", "paid"])
+    split = unordered("a") + unordered("b", "payments", ["paid"], "other", idempotency_scope="billing")
+    retired = unordered("a") + unordered("b", "payments", ["paid"], "other")
+    renamed = unordered("c", "invoicing", ["placed", "paid"], "other", idempotency_scope="billing")
     for file in one, split, one, split, retired, split, one, renamed, one, split, retired:
         db.sql(STRICT + script(*file))
     assert former(db) == []

@@ -151,16 +151,16 @@ def test_dead_letters_follow_a_consumer_whose_name_and_queue_change(db):
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("options", [{}, {"ordered_by": "routing_key"}], ids=["unordered", "ordered"])
-def test_bindings_stay_for_another_database_and_go_with_the_last_consumer(db, relay_settings, options):
+@pytest.mark.parametrize("ordered_by", ["none", "routing_key"])
+def test_bindings_stay_for_another_database_and_go_with_the_last_consumer(db, relay_settings, ordered_by):
     with second_database(db, relay_settings) as second:
         for database in db, second:
             handler(database)
-            deploy(database, *service("a", **options))
+            deploy(database, *service("a", ordered_by=ordered_by))
             call(database, "topology_wait", "60 s")
             await_consumer(db, "billing", state="consuming")
         # An ordered consumer waits for the other one to go.
-        await_until(lambda: "another consumer" in str(consumer(second, "billing")["problem"]) if options
+        await_until(lambda: "another consumer" in str(consumer(second, "billing")["problem"]) if ordered_by != "none"
                     else consumer(second, "billing")["state"] == "consuming", WAIT, "it has looked at the queue")
         deploy(db, "declare_exchange('orders')")
         call(db, "topology_wait", "60 s")

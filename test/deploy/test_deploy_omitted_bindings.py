@@ -4,7 +4,7 @@ import pytest
 
 from consuming import call, handler, role
 from deploying import (MEANT, ROLLBACK, TAKEN_OVER, application, changes, db_without_broker, declared, deploy,
-                       deploy_pasted, lines_for, script, service, unbind)
+                       deploy_pasted, lines_for, script, service, unbind, unordered)
 from failures import error_of
 
 db = db_without_broker
@@ -23,7 +23,7 @@ OMISSIONS = {
     "an event": (BOTH_KEYS, BILLING, ["bind('a', 'orders', 'paid')", DEFER], [unbind("a", "paid")]),
     "a subscriber": (BILLING + AUDIT, BILLING, ["declare_queue('b', type => 'classic')", "bind('b', 'orders', 'placed')"],
                      [unbind("b")]),
-    "an event, and a new queue": (service("b", keys=["placed", "paid"]), BILLING,
+    "an event, and a new queue": (unordered("b", keys=["placed", "paid"]), unordered("a"),
                                   ["bind('a', 'orders', 'paid')", DEFER], [unbind("b", "paid")]),
     "a subscriber, and a new queue": (service("c") + AUDIT, BILLING,
                                       ["declare_queue('b', type => 'classic')", "bind('b', 'orders', 'placed')"],
@@ -44,12 +44,13 @@ OMISSIONS = {
 HARMLESS = {
     "a wider binding": (BOTH_KEYS, service("a", keys=["#"])),
     "one that was wider all along": (service("a", keys=["placed", "#"]), service("a", keys=["#"])),
-    "another queue": (BOTH_KEYS, service("b", keys=["placed", "paid"])),
+    "another queue": (BOTH_KEYS, unordered("b", keys=["placed", "paid"])),
     "an application's other queue": (application("a"), application("b")),
     "a wider binding between exchanges": ([*HUB, "bind_exchange('hub', 'orders', 'paid')"],
                                           [*HUB, "bind_exchange('hub', 'orders', '*')"]),
-    "a split": (BOTH_KEYS, BILLING + service("b", "payments", ["paid"], "other", idempotency_scope="billing")),
-    "a merge": (BILLING + service("b", "payments", ["paid"], idempotency_scope="billing"), BOTH_KEYS),
+    "a split": (BOTH_KEYS, BILLING + unordered("b", "payments", ["paid"], "other", idempotency_scope="billing")),
+    "a merge": (BILLING + service("b", "payments", ["paid"], idempotency_scope="billing"),
+                unordered("a", keys=["placed", "paid"])),
     "an empty file": (BOTH_KEYS, [])}
 
 

@@ -62,7 +62,8 @@ def calls_of(file):
                     keys=["placed", *["paid"] * file["key"]], type="quorum", ordered_by="payload:sender", concurrency=2,
                     max_attempts=9, retry_delay="50 ms", idempotency_scope="ordered")
     lines += service(f"loose.{file['loose queue']}", f"loose{file['loose name']}", handler="loose",
-                     prefetch=5 + 50 * file["prefetch"], max_attempts=9, retry_delay="3 s", idempotency_scope="loose")
+                     prefetch=5 + 50 * file["prefetch"], max_attempts=9, retry_delay="3 s", idempotency_scope="loose",
+                     ordered_by="none")
     return lines + service("extra", "extra", handler="extra") * file["extra"]
 
 
