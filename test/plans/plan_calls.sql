@@ -180,6 +180,18 @@ SELECT acemq.avro_decode(acemq.avro_encode('s', '1'), 's', 1), acemq.avro_bundle
 :dead_letter; SELECT acemq.dead_letter_retry(0);
 -- == dead_letter_discard
 :dead_letter; SELECT acemq.dead_letter_discard(0);
+-- == correction
+:dead_letter; UPDATE acemq.dead_letter SET message_id = 'm', type = 'order' WHERE id = 0;
+SELECT acemq.dead_letter_check(0, '2'), acemq.dead_letter_retry(0, '2');
+SELECT acemq._dead_letter_add(id, 'parked', jsonb_populate_record(acemq.make_message('2'), '{"id": "m"}'), 'why',
+                              NULL, NULL, '\x0000', '2', NULL, '{}')
+FROM acemq.consumer WHERE name = 'rows';
+SELECT acemq.dead_letter_restore(currval('acemq.dead_letter_id_seq'));
+-- == dead_letter_ids
+SELECT acemq.dead_letter_ids(), acemq.dead_letter_ids(0, 10, 'group');
+-- == first_bodies
+:dead_letter; UPDATE acemq.dead_letter SET corrected_at = '2000-01-01' WHERE id = 0;
+SELECT acemq._purge_expired((acemq._purge_expired(NULL)).places);
 -- == held_rows
 INSERT INTO acemq.dead_letter (id, attempts, consumer_id, consumer, run_as, queue, kind, headers, properties, body, lane)
 VALUES (0, 0, gen_random_uuid(), 'dropped', 'postgres', 'holding', 'held', '{}', '\x0000', '1', 7);
@@ -243,6 +255,8 @@ SELECT acemq.saga_define('other', '[{"name": "a", "action": "step"}]'), acemq.sa
 
 -- == find_message
 SELECT acemq.find_message(:add);
+-- == find_message_rows
+SELECT acemq.outbox_body(row_id), acemq.outbox_retention() FROM acemq.find_message_rows(:add);
 -- == find_without_scopes
 INSERT INTO acemq.idempotency SELECT n, 'CONFIRMED', NULL, now(), 'infinity' FROM generate_series(1, 600) n;
 SELECT acemq.find_message('m');

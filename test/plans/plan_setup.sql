@@ -42,6 +42,10 @@ INSERT INTO acemq.dead_letter (attempts, consumer_id, consumer, run_as, queue, k
 SELECT 1, gen_random_uuid(), 'rows', 'postgres', 'rows', 'parked', 'dead' || n, 'dead' || n, 'rows:dead' || n, 'key' || n, '{}', '', ''
 FROM generate_series(%(first)s, %(last)s) n;
 
+INSERT INTO acemq.repair (action, role, login, message_id, correlation_id, ordering_key)
+SELECT 'discarded', 'postgres', 'postgres', 'gone' || n, 'gone' || n, 'gone' || n
+FROM generate_series(%(first)s, %(last)s) n;
+
 INSERT INTO acemq.saga_run (id, started_at, finished_at, waits_until, version, step_index, name, key, state, data, correlation_id)
 SELECT gen_random_uuid(), now(), CASE state WHEN 'complete' THEN now() END, CASE state WHEN 'running' THEN now() + '1 year' END,
        1, 2, 'trip', state || n, state, '{}', state || n

@@ -23,7 +23,7 @@ from plan_work import HERE, SETUP, await_true, run_calls, run_traffic
 
 # The tables that grow with traffic.  The others hold definitions, or a row for each process.
 TABLES = ["outbox", "idempotency", "idempotency_result", "claim_check", "dead_letter", "saga_run", "schema_registry",
-          "state"]
+          "state", "repair"]
 
 MAX_ROWS = 1000  # that a statement may read from one of them: the largest batch
 FILL_ROWS = 1300
@@ -81,7 +81,8 @@ LOOK_BETWEEN_RANGES = "unnest(acemq._bookmarked_ids(NULL) - ids)"
 
 # Public functions and views that are left out.
 NOT_CALLED = [
-    "outbox_retired|outbox_sent|dead_letters|held_messages|checks|installation",  # plain views, so the user's query decides
+    # These are plain views, so the user's query decides.
+    "outbox_retired|outbox_sent|dead_letters|dead_letter_groups|held_messages|repairs|checks|installation",
     "request|request_bytes|queue_info|peek|replay|resend|discard",  # they read the broker's queues
     "encrypt|decrypt|worker_restart|consumer_seek",  # they use none of the tables
     "test_.*",  # they work on the whole outbox of a test database

@@ -40,6 +40,9 @@ CREATE OR REPLACE FUNCTION acemq._correction_refusal(c acemq.consumer, m acemq.m
     RETURNS acemq._refusal LANGUAGE plpgsql STABLE
 AS $$
 BEGIN
+    IF m.type IS NULL THEN
+        RETURN NULL;
+    END IF;
     m.content_type := 'application/json';
     RETURN acemq._received_refusal(
         c.deploy COLLATE "default", m.type, m.version, convert_to(payload::text, 'UTF8'),

@@ -13,7 +13,8 @@ SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type
        d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at,
        d.consumer_id, d.run_as, d.lane, d.ordering_key, d.received_at, d.due_at,
        coalesce(d.payload_version, old.version) AS version,
-       CASE WHEN get_byte(d.properties, 0) & 128 <> 0 AND octet_length(d.properties) > 2
+       CASE WHEN octet_length(d.properties) <= 2 THEN NULL
+            WHEN get_byte(d.properties, 0) & 128 <> 0
             THEN encode(substr(d.properties, 4, get_byte(d.properties, 2)), 'escape')
        END AS content_type,
        coalesce(d.first_routing_key, old.routing_key) AS routing_key,
