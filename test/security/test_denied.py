@@ -86,18 +86,20 @@ def test_every_function(shop, role):
 def test_every_relation(shop, role):
     """Read, written, emptied, locked, commented, given an index, a trigger, a rule: only what the duty says."""
     readable = {"operator": {"outbox_pending", "outbox_retired", "status", "metrics", "consumers", "topology", "sagas", "former_consumers",
-                             "outbox_sent", "queues", "checks", "dead_letters", "held_messages"},
+                             "outbox_sent", "queues", "checks", "dead_letters", "held_messages",
+                             "dead_letter_groups", "repairs"},
                 "consumer": {"consumers", "sagas", "former_consumers", "dead_letters", "held_messages"},
                 "topology": {"topology"},
                 "producer": {"state_lastval"},
-                "owner_of_the_database": {"outbox_id_seq", "dead_letter_id_seq", "state_lastval", "consumer_flush"},
+                "owner_of_the_database": {"outbox_id_seq", "dead_letter_id_seq", "repair_id_seq", "state_lastval",
+                                          "consumer_flush"},
                 "tables": {"idempotency", "schema_registry", "schema_registry_seq"},
                 "backup": {"outbox", "outbox_id_seq", "identity", "idempotency", "schema_registry", "schema_registry_seq",
                            "claim_check", "consumer", "consumer_position", "declaration", "saga", "saga_run",
                            "schema_compatibility", "dead_letter", "dead_letter_id_seq", "former_queue",
                            "former_consumer", "deploy_claim", "deploy_version", "idempotency_result", "state",
                            "state_view", "schema_validator", "validator_detail", "deploy_schema",
-                           "schema_guard", "reply_queue"}}.get(role, set())
+                           "schema_guard", "reply_queue", "repair", "repair_id_seq"}}.get(role, set())
     relations = dict(shop.sql("SELECT relname::text, relkind::text FROM pg_class WHERE relnamespace = 'acemq'::regnamespace"
                               " AND relkind IN ('r', 'v', 'S')"))
     if shop.is_plain:  # pg_dump reads all its tables, and needs the role that installed it or the set backup
@@ -161,7 +163,8 @@ def test_default_privileges_open_nothing(cluster):
                       " ('pg_database_owner'::regrole, 'acemq.outbox_id_seq'),"
                       " ('pg_database_owner'::regrole, 'acemq.state_lastval'),"
                       " ('pg_database_owner'::regrole, 'acemq.consumer_flush'),"
-                      " ('pg_database_owner'::regrole, 'acemq.dead_letter_id_seq'))") == []
+                      " ('pg_database_owner'::regrole, 'acemq.dead_letter_id_seq'),"
+                      " ('pg_database_owner'::regrole, 'acemq.repair_id_seq'))") == []
         db.sql("SELECT acemq.grant_access('an App', 'producer')")
         with contextlib.closing(db.connect(user="an App")) as session, pytest.raises(psycopg2.errors.InsufficientPrivilege):
             session.cursor().execute("SELECT body FROM acemq.outbox")
