@@ -30,6 +30,7 @@ def test_it_prints_what_fails_and_says_so_in_its_status(db):
         for check, detail, hint in db.sql("""SELECT "check", detail, hint FROM acemq.doctor()
                                              WHERE "check" IN ('dead letters', 'not paused')"""):
             assert lines[lines.index(f"{check}: {detail}") + 1] == f"  hint: {hint}"
+            assert lines[lines.index(f"{check}: {detail}") + 2] == "  severity: warning"
         assert not any(line.startswith("identity") for line in lines)
 
         status, lines, log = ask(operator, "--dbname", "missing")
