@@ -74,19 +74,23 @@ type_mark(const char *type)
 	return cstring_to_text(psprintf(MARK_PREFIX "%s", type));
 }
 
-/* As acemq._id_conflict(). */
-static const char *
-id_conflict(const text *stored_mark, const text *mark)
+/* True with a verdict, if the message is no duplicate of the one that has left this mark.  As acemq._id_conflict(). */
+static bool
+refuse_reused_id(Attempt *attempt, const text *stored_mark, const text *mark)
 {
 	const char *stored = stored_mark != NULL ? text_to_cstring(stored_mark) : "";
 
 	if (strncmp(stored, DISCARD_PREFIX, strlen(DISCARD_PREFIX)) == 0)
-		return ERROR_TEXT_DISCARDED;
-	if (mark == NULL || strncmp(stored, MARK_PREFIX, strlen(MARK_PREFIX)) != 0 ||
-	    strcmp(stored, text_to_cstring(mark)) == 0)
-		return NULL;
-	return psprintf("its id is already used by a message of the type \"%s\", so give each event an id of its own",
-	                stored + strlen(MARK_PREFIX));
+		attempt_refuse(attempt, CAUSE_DISCARDED, ERROR_TEXT_DISCARDED);
+	else if (mark != NULL && strncmp(stored, MARK_PREFIX, strlen(MARK_PREFIX)) == 0 &&
+	         strcmp(stored, text_to_cstring(mark)) != 0)
+		attempt_refuse(
+		    attempt, CAUSE_ID_CONFLICT,
+		    psprintf("its id is already used by a message of the type \"%s\", so give each event an id of its own",
+		             stored + strlen(MARK_PREFIX)));
+	else
+		return false;
+	return true;
 }
 
 /* As acemq._renew_keys(), for the key in table->row. */
@@ -171,16 +175,10 @@ record_key(Admission *admission, Attempt *attempt, const char *key, bool may_wai
 	}
 	attempt->verdict = verdict;
 	if (verdict == VERDICT_IN_PROGRESS)
-		attempt->reason = "its idempotency key is claimed";
-	else if (verdict == VERDICT_DUPLICATE)
-	{
-		const char *conflict = id_conflict(idempotency_row_claimed_by(&admission->keys), mark);
-
-		if (conflict != NULL)
-			attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, conflict);
-		else
-			renew_key(&admission->keys, attempt->key);
-	}
+		attempt_decide(attempt, verdict, "its idempotency key is claimed");
+	else if (verdict == VERDICT_DUPLICATE &&
+	         !refuse_reused_id(attempt, idempotency_row_claimed_by(&admission->keys), mark))
+		renew_key(&admission->keys, attempt->key);
 	return verdict == VERDICT_ACCEPT;
 }
 
@@ -215,7 +213,7 @@ is_sure_of_version(const Definition *consumer, const char *subject, int32 versio
 }
 
 /* Only a payload that fits a version which the consumer is sure to know spares the SQL function. */
-static const char *
+static Refusal
 schema_refusal(Admission *admission, const Attempt *attempt, WireBytes json, Jsonb *payload)
 {
 	const Received *message = &attempt->message;
@@ -225,14 +223,13 @@ schema_refusal(Admission *admission, const Attempt *attempt, WireBytes json, Jso
 	if (!is_sure_of_version(attempt->consumer, subject, message->version))
 		admission->was_unsure = true;
 	else if (validator_accepts(subject, message->version, json, payload))
-		return NULL;
+		return (Refusal){0};
 	return validator_ask("_received_refusal", 5, (Oid[]){TEXTOID, TEXTOID, INT4OID, BYTEAOID, TEXTOID},
 	                     (NullableDatum[]){{deploy != NULL ? CStringGetTextDatum(deploy) : 0, deploy == NULL},
 	                                       {CStringGetTextDatum(subject)},
 	                                       {Int32GetDatum(message->version)},
 	                                       {PointerGetDatum(cstring_to_text_with_len(json.data, json.len))},
-	                                       {CStringGetTextDatum(attempt_schema_envelope(attempt))}})
-	    .message;
+	                                       {CStringGetTextDatum(attempt_schema_envelope(attempt))}});
 }
 
 /* False with a verdict. */
@@ -240,7 +237,7 @@ static bool
 check_content(Admission *admission, Attempt *attempt, const Content *content, const char *key)
 {
 	WireBytes json;
-	const char *refusal;
+	Refusal refusal;
 
 	if (!attempt_check_content(attempt, content, key))
 		return false;
@@ -250,9 +247,9 @@ check_content(Admission *admission, Attempt *attempt, const Content *content, co
 	admission->checked_schema = true;
 	handler_session_limit(attempt->consumer->timeout);
 	refusal = schema_refusal(admission, attempt, json, content->payload);
-	if (refusal != NULL)
-		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, refusal);
-	return refusal == NULL;
+	if (refusal.message != NULL)
+		attempt_refuse_payload(attempt, refusal.message, refusal.awaits);
+	return refusal.message == NULL;
 }
 
 void
@@ -264,7 +261,7 @@ admit_first(Admission *admission, Attempt *attempt, Content *content)
 	admission->position_refused = attempt->consumer->is_stream && !stream_position_advance(&attempt->job->header);
 	if (admission->position_refused)
 	{
-		attempt_decide(attempt, VERDICT_DUPLICATE, NULL, NULL);
+		attempt_decide(attempt, VERDICT_DUPLICATE, NULL);
 		return;
 	}
 	if (!attempt_check_envelope(attempt))

@@ -173,7 +173,7 @@ step(Run *run)
 
 	if (slip == NULL)
 	{
-		attempt_decide(run->called, VERDICT_REJECT, CAUSE_UNUSABLE, problem);
+		attempt_refuse(run->called, CAUSE_UNUSABLE, problem);
 		return;
 	}
 	if (slip_step_resend(slip))
@@ -432,7 +432,7 @@ process(void *argument)
 	/* A session's first job always runs, so that constant DDL stops no consumer. */
 	if (session_used && schema_has_changed())
 	{
-		attempt_decide(attempt, VERDICT_NOT_RUN, NULL, NULL);
+		attempt_decide(attempt, VERDICT_NOT_RUN, NULL);
 		return false;
 	}
 	prepare(run);
@@ -553,7 +553,7 @@ take_error(const Run *run, const ErrorData *error, int conflicts, int64 conflict
 			absorb(error->message, (JobResult){0});
 			break;
 		case BLAME_CONSUMER:
-			attempt_decide(attempt, VERDICT_CANNOT_WORK, NULL, problem != NULL ? problem->message : error->message);
+			attempt_decide(attempt, VERDICT_CANNOT_WORK, problem != NULL ? problem->message : error->message);
 			break;
 		case BLAME_MESSAGE:
 			attempt_take_error(attempt, error->sqlerrcode, error->message, error->context, error->funcname);
@@ -626,7 +626,7 @@ batch_run(Batch *batch, const Job *jobs, int njobs)
 		if (error != NULL && schema_has_changed() && count_overlaps(batch) < MAX_OVERLAPS)
 			repeat_later(batch);
 		else if (error != NULL)
-			attempt_decide(first, VERDICT_CANNOT_WORK, NULL, error->message);
+			attempt_decide(first, VERDICT_CANNOT_WORK, error->message);
 		return;
 	}
 	run_to_verdict(batch);

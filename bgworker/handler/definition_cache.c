@@ -43,6 +43,7 @@ static SavedPlan select_consumer = {
     " coalesce(array_position('{stop,skip,hold}', on_error), 0)::bigint,"
     " batch_size IS NOT NULL, greatest(batch_size::bigint, shared_calls::bigint, 1),"
     " dead_letters = 'table', stop_after::bigint, skips::jsonb,"
+    " jsonb_build_object('names', ARRAY(SELECT jsonb_object_keys(deferred))),"
     " ordered_by::text, deploy::text, acemq._sure_versions(deploy::text COLLATE \"default\", id::uuid)"
     " FROM acemq.consumer WHERE id = $1",
     1, {UUIDOID}};
@@ -57,6 +58,16 @@ read_object(int column, WireTable *table)
 
 	if (!isnull)
 		header_json_to_table(DatumGetJsonbPCopy(object), table);
+}
+
+/* An event may have a name that no header can have, so the column has the names in an array. */
+static void
+read_deferred(int column, Definition *consumer)
+{
+	WireTable object = {0};
+
+	read_object(column, &object);
+	consumer->deferred = (WireTable){object.fields[0].value.list.items, object.fields[0].value.list.count};
 }
 
 /* The result of select_consumer, in the current memory context. */
@@ -95,6 +106,7 @@ read_row(void)
 	consumer->has_dead_letter_table = spi_bool(0, ++column);
 	consumer->stop_after = (int32) spi_int64(0, ++column);
 	read_object(++column, &consumer->skips);
+	read_deferred(++column, consumer);
 	consumer->ordered_by = spi_text(0, ++column);
 	consumer->deploy = spi_text(0, ++column);
 	versions = spi_value(0, ++column, &isnull);

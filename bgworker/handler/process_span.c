@@ -141,19 +141,19 @@ process_span_note_error(const ErrorData *error)
 
 /* Only the text that a handler has chosen is repeated.  Any other can quote the payload or a header. */
 void
-process_span_note_cause(const Attempt *attempt, const char *cause)
+process_span_note_cause(const Attempt *attempt, const char *heading)
 {
 	int code = current.sqlerrcode;
 
 	if (!current.is_open)
 		return;
 	if (code != 0 && code != ERRCODE_RAISE_EXCEPTION && code != ERRCODE_ACEMQ_REJECT)
-		snprintf(current.reason, sizeof(current.reason), "%s: SQLSTATE %s", cause, unpack_sql_state(code));
-	else if (strcmp(cause, CAUSE_UNDECODABLE) == 0 || strcmp(cause, CAUSE_UNUSABLE) == 0)
-		strlcpy(current.reason, attempt->verdict == VERDICT_EXPIRED ? ERROR_TEXT_EXPIRED : cause,
+		snprintf(current.reason, sizeof(current.reason), "%s: SQLSTATE %s", heading, unpack_sql_state(code));
+	else if (cause_is_refusal(attempt->cause))
+		strlcpy(current.reason, attempt->verdict == VERDICT_EXPIRED ? ERROR_TEXT_EXPIRED : heading,
 		        sizeof(current.reason));
 	else
-		snprintf(current.reason, sizeof(current.reason), "%s: %s", cause, server_text_to_utf8(attempt->reason));
+		snprintf(current.reason, sizeof(current.reason), "%s: %s", heading, server_text_to_utf8(attempt->reason));
 }
 
 static void

@@ -11,6 +11,7 @@
 #include "process_span.h"
 #include "saga/saga.h"
 #include "verdict/blame.h"
+#include "verdict/stop.h"
 
 #include "utils/guc.h"
 
@@ -53,15 +54,16 @@ verdict_store_transact(void (*work)(void *), void *argument, const char **error)
 }
 
 bool
-verdict_store_give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const char *cause,
+verdict_store_give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const char *heading,
                       const char *error)
 {
 	const Definition *consumer = attempt->consumer;
 	WireBytes id = attempt->message.id;
 
-	process_span_note_cause(attempt, cause);
+	process_span_note_cause(attempt, heading);
 	if (consumer->is_stream && result->status == JOB_STOP_AT_MESSAGE)
-		stream_position_halt(&attempt->job->header, id.len > 0 ? header_bytes_to_text(id.data, id.len) : "", error);
+		stream_position_halt(&attempt->job->header, id.len > 0 ? header_bytes_to_text(id.data, id.len) : "", error,
+		                     stop_describe(attempt, error));
 	else if (consumer->is_stream && !stream_position_advance(&attempt->job->header))
 		result->outcome = CONSUME_DUPLICATE;
 	else if (consumer->mode == MODE_SAGA &&

@@ -84,7 +84,7 @@ insert_row(const Copy *letter)
 	                  bytes_datum(letter->properties),
 	                  bytes_datum(letter->message->body),
 	                  letter->key != NULL ? PointerGetDatum(letter->key) : CStringGetTextDatum(""),
-	                  CStringGetTextDatum(letter->place != NULL ? letter->place : "{}")};
+	                  CStringGetTextDatum(letter->facts)};
 	AsOwner save;
 	bool added;
 
@@ -105,7 +105,7 @@ dead_letter_add(const Copy *letter)
 	bool added;
 
 	SPI_connect();
-	added = (letter->holds_key || uses_table(letter->consumer)) && insert_row(letter);
+	added = (letter->needs_row || uses_table(letter->consumer)) && insert_row(letter);
 	SPI_finish();
 	return added;
 }

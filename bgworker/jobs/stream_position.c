@@ -18,6 +18,7 @@
 #include "catalog/pg_type.h"
 #include "executor/executor.h"
 #include "storage/bufmgr.h"
+#include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/hsearch.h"
 #include "utils/snapmgr.h"
@@ -180,14 +181,17 @@ stream_position_advance(const JobHeader *job)
 }
 
 void
-stream_position_halt(const JobHeader *job, const char *message_id, const char *error)
+stream_position_halt(const JobHeader *job, const char *message_id, const char *error, const char *stop)
 {
-	static SavedPlan halt = {UPDATE_POSITION("error = $3, failed_message_id = NULLIF($4, '')", "true"),
-	                         4,
-	                         {UUIDOID, INT8OID, TEXTOID, TEXTOID}};
-	char *text = psprintf("failed at offset " INT64_FORMAT ": %s", job->stream_offset, error);
+	static SavedPlan halt = {
+	    UPDATE_POSITION("error = $3[1], failed_message_id = NULLIF($3[2], ''), stop = $4::jsonb", "true"),
+	    4,
+	    {UUIDOID, INT8OID, TEXTARRAYOID, TEXTOID}};
+	Datum texts[] = {CStringGetTextDatum(psprintf("failed at offset " INT64_FORMAT ": %s", job->stream_offset, error)),
+	                 CStringGetTextDatum(message_id)};
+	ArrayType *array = construct_array(texts, lengthof(texts), TEXTOID, -1, false, TYPALIGN_INT);
 
-	(void) update_position(&halt, job, CStringGetTextDatum(text), CStringGetTextDatum(message_id));
+	(void) update_position(&halt, job, PointerGetDatum(array), CStringGetTextDatum(stop));
 }
 
 void

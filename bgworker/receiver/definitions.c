@@ -74,7 +74,7 @@ static SavedPlan add_positions = {
     " SELECT c.id, acemq._stream_start(c.stream_offset) FROM acemq.consumer c WHERE c.stream_offset IS NOT NULL"
     " AND NOT EXISTS (SELECT FROM acemq.consumer_position p WHERE p.consumer = c.id) ON CONFLICT DO NOTHING"};
 
-static SavedPlan resume_at_known_versions = {"SELECT acemq._resume_at_known_versions()"};
+static SavedPlan poll_waiting = {"SELECT is_any_waiting, is_releasing FROM acemq._poll_waiting()"};
 
 static const StoreTable consumer_table = {"consumer", .of_superuser = true};
 
@@ -172,8 +172,9 @@ read_rows(void *arg)
 	store_table_as_owner(&consumer_table, AccessShareLock, &save);
 	store_table_check(&store_consumer_position, AccessShareLock);
 	definitions->being_edited = is_being_edited();
-	(void) saved_plan_run(&resume_at_known_versions, NULL, NULL);
-	definitions->awaits_schema = spi_bool(0, 1);
+	(void) saved_plan_run(&poll_waiting, NULL, NULL);
+	definitions->awaits_release = spi_bool(0, 1);
+	definitions->is_releasing = spi_bool(0, 2);
 	while (saved_plan_run(&select_consumers, NULL, NULL) > 0 && !is_fenced_now() && position_is_missing())
 		if (saved_plan_run(&add_positions, NULL, NULL) == 0)
 			elog(ERROR, "could not add the position of a stream reader");

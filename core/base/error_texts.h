@@ -22,12 +22,11 @@
 /* The result of an unbind that was not sent. */
 #define ERROR_TEXT_UNBIND_SPARED "the queue has a consumer"
 
-/* The cause and the reason of a dead letter. */
-#define ERROR_TEXT_NOT_204         "only 204 accepts a message"
-#define ERROR_TEXT_UNUSABLE        "could not be handled"
-#define ERROR_TEXT_EXPIRED         "it has expired"
-#define ERROR_TEXT_DISCARDED       "a message with its idempotency key was discarded"
-#define ERROR_TEXT_UNKNOWN_VERSION "has no JSON schema of version"
+/* The errors of dead letters.  Only those that a release before 4.0.0 has stored are told apart by these. */
+#define ERROR_TEXT_NOT_204   "only 204 accepts a message"
+#define ERROR_TEXT_UNUSABLE  "could not be handled"
+#define ERROR_TEXT_EXPIRED   "it has expired"
+#define ERROR_TEXT_DISCARDED "a message with its idempotency key was discarded"
 
 /* Why a stream reader has lost its position. */
 #define ERROR_TEXT_STREAM_DISCARDED "the stream has discarded unread messages"

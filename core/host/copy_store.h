@@ -45,8 +45,8 @@ typedef struct Copy
 	const char *error;
 	int sqlerrcode;      /* 0: none */
 	const char *context; /* or NULL */
-	const char *place;   /* see place_of_dead_letter(); or NULL */
-	bool holds_key;      /* so it goes to the table, whatever the consumer's options have become */
+	const char *facts;   /* a JSON object with its cause: see acemq._dead_letter_add() */
+	bool needs_row;      /* so it goes to the table, whatever the consumer's options have become */
 	bool suspect;        /* reading its body may end the process */
 } Copy;
 

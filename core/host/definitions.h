@@ -59,8 +59,9 @@ typedef struct Definitions
 {
 	ConsumerSpec *rows;
 	int count;
-	bool being_edited;  /* by an open transaction; a prepared one will not announce its commit */
-	bool awaits_schema; /* a consumer has stopped at an unknown version, whose registration will not be announced */
+	bool being_edited;   /* by an open transaction; a prepared one will not announce its commit */
+	bool awaits_release; /* messages wait until they can be read, which nobody will announce */
+	bool is_releasing;   /* some of them have just gone on, and more are to follow */
 } Definitions;
 
 /* In a transaction of its own.  False if the tables cannot be read now. */

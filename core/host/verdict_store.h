@@ -18,9 +18,10 @@
  * In that transaction: the message gets no further attempt.  Tell its span, its stream
  * reader and its saga.  True if one of those has dealt with it, and may have changed the
  * result.  With JOB_STOP_AT_MESSAGE, a stream reader stops before the message.
+ * `error` begins with `heading`, which quotes nothing of the message.
  */
 [[nodiscard]] extern bool verdict_store_give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome,
-                                                const char *cause, const char *error);
+                                                const char *heading, const char *error);
 
 /* Where the attempt's error was raised, as error_site.h describes it, or NULL. */
 extern const char *verdict_store_error_site(const Attempt *attempt);

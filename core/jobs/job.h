@@ -112,6 +112,7 @@ typedef struct JobResult
 	bool may_be_held;      /* with JOB_NOT_RUN: it is not known whether its verdict has committed */
 	bool nears_stop;       /* with JOB_DONE: it counts toward stop_after, so the jobs behind it need a new `failures` */
 	bool used_skip;        /* with JOB_DONE: it has changed the consumer's row, so they need a new `generation` */
+	bool awaits_release;   /* its dead letter goes on once the consumer can read it */
 	bool overtaken;        /* with `repeated`: the call had succeeded */
 	bool slows;            /* the endpoint wants fewer requests: see throttle.c */
 	bool is_unavailable;   /* its route has answered 503 with Retry-After: see outage.c */

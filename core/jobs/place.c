@@ -176,17 +176,13 @@ place_put_message(StringInfo request, StringInfo bytes, const Place *place)
 	MemoryContextDelete(scratch);
 }
 
-const char *
-place_of_dead_letter(const JobHeader *job, const Selector *ordered_by, const Received *message, bool holds_key)
+void
+place_put_dead_letter(StringInfo json, const JobHeader *job, const Selector *ordered_by, const Received *message,
+                      bool holds_key)
 {
-	StringInfo json = makeStringInfo();
-
-	put(json, NULL, "{");
 	if (holds_key)
 		put_position(json, job, job->lane);
 
 	/* The receiver has read the key in the same way, so this is safe even for a message that has crashed its process. */
 	place_put_ordering_key(json, ordered_by, message);
-	appendStringInfoChar(json, '}');
-	return json->data;
 }

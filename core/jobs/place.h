@@ -43,8 +43,8 @@ extern void place_put_ordering_key(StringInfo json, const Selector *ordered_by, 
 /* The same for the member key, which is its idempotency key without the scope. */
 extern void place_put_key(StringInfo json, const Selector *key, const Received *message);
 
-/* Copy.place of an ordered consumer's dead letter. */
-extern const char *place_of_dead_letter(const JobHeader *job, const Selector *ordered_by, const Received *message,
-                                        bool holds_key);
+/* Add the members that Copy.facts has for an ordered consumer's dead letter. */
+extern void place_put_dead_letter(StringInfo json, const JobHeader *job, const Selector *ordered_by,
+                                  const Received *message, bool holds_key);
 
 #endif /* ACEMQ_PLACE_H */

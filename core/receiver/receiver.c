@@ -34,11 +34,12 @@
 
 #include "utils/memutils.h"
 
-#define READ_AGAIN_MS  250
-#define PUMP_EVERY_MS  500 /* half of the shortest heartbeat */
-#define BYTES_PER_PUMP ((Size) 1024 * 1024)
-#define RECONNECT_MS   2000 /* for running handlers, when the settings of the connection have changed */
-#define SHORT_LIVED_MS 5000 /* connections that are lost this soon are retried with growing delay */
+#define READ_AGAIN_MS    250
+#define RELEASE_PAUSE_MS 25
+#define PUMP_EVERY_MS    500 /* half of the shortest heartbeat */
+#define BYTES_PER_PUMP   ((Size) 1024 * 1024)
+#define RECONNECT_MS     2000 /* for running handlers, when the settings of the connection have changed */
+#define SHORT_LIVED_MS   5000 /* connections that are lost this soon are retried with growing delay */
 
 static struct
 {
@@ -141,6 +142,13 @@ apply_definitions(const Definitions *definitions)
 		intake_define(intakes[i], i < count ? &definitions->rows[i] : NULL, &receiver.clock);
 }
 
+static void
+read_again_in(int ms)
+{
+	receiver.read_at = TimestampTzPlusMilliseconds(receiver.clock.now, ms);
+	step_again_in(&receiver.clock, ms);
+}
+
 /* Read the definitions if they have changed, or a consumer is about to start. */
 static void
 refresh_definitions(void)
@@ -158,11 +166,22 @@ refresh_definitions(void)
 	if (done)
 		apply_definitions(&definitions);
 	receiver.read_at = DT_NOEND;
-	if (!done || definitions.being_edited || definitions.awaits_schema)
-	{
-		receiver.read_at = TimestampTzPlusMilliseconds(receiver.clock.now, READ_AGAIN_MS);
-		step_again_in(&receiver.clock, READ_AGAIN_MS);
-	}
+	if (done && definitions.is_releasing)
+		read_again_in(RELEASE_PAUSE_MS);
+	else if (!done || definitions.being_edited || definitions.awaits_release)
+		read_again_in(READ_AGAIN_MS);
+}
+
+/*
+ * For pool_collect().  Reading the definitions also looks after the messages that wait for a release, and
+ * is repeated while there are any.  A process may have stored such a message just before it crashed.
+ */
+static void
+take_result(void *owner, Delivery *delivery, const JobResult *result, StepClock *clock)
+{
+	if ((result->awaits_release || result->status == JOB_CRASHED) && receiver.read_at == DT_NOEND)
+		read_again_in(READ_AGAIN_MS);
+	intake_take_result(owner, delivery, result, clock);
 }
 
 /* Show what has changed. */
@@ -357,7 +376,7 @@ run_consumers(void)
 	bool declared = topology_generation() != receiver.topology_seen;
 	bool refused = false;
 
-	pool_collect(intake_take_result, &receiver.clock);
+	pool_collect(take_result, &receiver.clock);
 	for (int i = 0; i < receiver.nintakes; i++)
 		intake_dispatch(receiver.intakes[i], &conditions, &receiver.clock);
 	pool_send(&receiver.clock);

@@ -121,7 +121,8 @@ add_copy(const ConsumerSpec *definition, Delivery *delivery)
 	properties = rejoins ? copy_for_retry(&message, message.attempt)
 	                     : failure_set_headers(copy_for_set_aside(&message, PARK_REASON), 0, NULL);
 	copy_store_add(&(Copy){rejoins ? COPY_RETRY : COPY_PARKED, &definition->id, definition->queue, &message, message.id,
-	                       properties, message.body, .error = rejoins ? NULL : PARK_REASON, .suspect = true});
+	                       properties, message.body, .error = rejoins ? NULL : PARK_REASON,
+	                       .facts = "{\"cause\": \"crashed\"}", .suspect = true});
 	delivery_unload(delivery);
 }
 
@@ -134,7 +135,8 @@ add_copies(void *arg)
 	for (int i = 0; i < batch->count; i++)
 		add_copy(batch->definition, batch->deliveries[i]);
 	if (batch->halts)
-		stop_store_add(&batch->definition->id, ANY_GENERATION, "{\"problem\": \"" PARK_PROBLEM "\"}");
+		stop_store_add(&batch->definition->id, ANY_GENERATION,
+		               "{\"cause\": \"crashed\", \"problem\": \"" PARK_PROBLEM "\"}");
 }
 
 /* Might the queue drop it soon?  A classic queue counts nothing, so its header was forwarded from another queue. */

@@ -40,14 +40,55 @@ attempt_create(const Job *job)
 	return attempt;
 }
 
+static Cause
+usual_cause(Verdict verdict)
+{
+	switch (verdict)
+	{
+		case VERDICT_IN_PROGRESS:
+			return CAUSE_IN_PROGRESS;
+		case VERDICT_POSTPONE:
+			return CAUSE_POSTPONED;
+		case VERDICT_RETRY:
+			return CAUSE_FAILED;
+		case VERDICT_REJECT:
+			return CAUSE_REJECTED;
+		case VERDICT_PARK:
+			return CAUSE_PARKED;
+		default:
+			return CAUSE_NONE;
+	}
+}
+
 void
-attempt_decide(Attempt *attempt, Verdict verdict, const char *cause, const char *reason)
+attempt_decide(Attempt *attempt, Verdict verdict, const char *reason)
 {
 	attempt->verdict = verdict;
-	attempt->cause = cause;
+	attempt->cause = usual_cause(verdict);
+	attempt->awaits = NULL;
 	attempt->reason = log_text_clip(reason != NULL ? reason : "", MAX_REASON);
 	if (attempt->reason[0] == '\0')
 		attempt->reason = "no reason given";
+}
+
+void
+attempt_refuse(Attempt *attempt, Cause cause, const char *reason)
+{
+	if (cause == CAUSE_EXPIRED)
+		attempt_decide(attempt, VERDICT_EXPIRED, reason);
+	else if (cause == CAUSE_UNDECODABLE || cause == CAUSE_CRASHED)
+		attempt_decide(attempt, VERDICT_PARK, reason);
+	else
+		attempt_decide(attempt, VERDICT_REJECT, reason);
+	attempt->cause = cause;
+}
+
+void
+attempt_refuse_payload(Attempt *attempt, const char *reason, const char *awaits)
+{
+	attempt_refuse(attempt, awaits != NULL ? CAUSE_UNKNOWN_VERSION : CAUSE_INVALID, reason);
+	if (awaits != NULL)
+		attempt->awaits = MemoryContextStrdup(attempt->memory, awaits);
 }
 
 const char *
@@ -82,19 +123,45 @@ attempt_key_type(const Attempt *attempt)
 	return header_bytes_to_text(message->type.data, message->type.len);
 }
 
+/* True with a verdict, if consumer_defer() has named this type or routing key.  As acemq._deferred_event(). */
+static bool
+defer(Attempt *attempt, WireBytes event)
+{
+	const WireTable *deferred = &attempt->consumer->deferred;
+
+	for (int i = 0; i < deferred->count; i++)
+	{
+		const WireField *named = &deferred->fields[i];
+		const char *name;
+		StringInfo awaits;
+
+		if (event.len == 0 || (int) named->value.string.len != event.len ||
+		    memcmp(named->value.string.data, event.data, event.len) != 0)
+			continue;
+		name = header_bytes_to_text(event.data, event.len);
+		awaits = makeStringInfo();
+		put(awaits, NULL, "{");
+		put_text(awaits, "event", name);
+		appendStringInfoChar(awaits, '}');
+		attempt_refuse(attempt, CAUSE_DEFERRED, psprintf("the consumer defers the event \"%s\"", name));
+		attempt->awaits = MemoryContextStrdup(attempt->memory, awaits->data);
+		return true;
+	}
+	return false;
+}
+
 bool
 attempt_check_envelope(Attempt *attempt)
 {
 	attempt->skip = stop_find_skip(attempt);
 	if (attempt->skip != NULL)
-		attempt_decide(attempt, VERDICT_SKIP, NULL, attempt->skip->error);
+		attempt_decide(attempt, VERDICT_SKIP, attempt->skip->error);
 	else if (attempt->job->header.kind == JOB_PARK)
-		attempt_decide(attempt, VERDICT_PARK, CAUSE_UNUSABLE,
-		               "it ended the handler process " CppAsString2(JOB_MAX_CRASHES) " times");
+		attempt_refuse(attempt, CAUSE_CRASHED, "it ended the handler process " CppAsString2(JOB_MAX_CRASHES) " times");
 	else if (attempt->message.unreadable)
-		attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, "the headers are malformed or nested too deeply");
+		attempt_refuse(attempt, CAUSE_UNDECODABLE, "the headers are malformed or nested too deeply");
 	else
-		return true;
+		return !defer(attempt, attempt->message.type) && !defer(attempt, attempt->message.routing_key);
 	return false;
 }
 
@@ -109,14 +176,13 @@ attempt_check_content(Attempt *attempt, const Content *content, const char *key)
 	/* A saga judges for itself whether a reply is late. */
 	if (attempt->message.expires_at != 0 && consumer->mode != MODE_SAGA &&
 	    received_is_expired(&attempt->message, GetCurrentTimestamp()))
-		attempt_decide(attempt, VERDICT_EXPIRED, CAUSE_UNUSABLE, ERROR_TEXT_EXPIRED);
+		attempt_refuse(attempt, CAUSE_EXPIRED, ERROR_TEXT_EXPIRED);
 	else if (content->undecodable || (content->problem != NULL && !consumer->takes_message && !consumer->takes_body))
-		attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, content->problem);
+		attempt_refuse(attempt, CAUSE_UNDECODABLE, content->problem);
 	else if (attempt->unkeyed && selector_names_field(consumer->key))
-		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE,
-		               psprintf("its idempotency key %s is missing", consumer->key_text));
+		attempt_refuse(attempt, CAUSE_UNUSABLE, psprintf("its idempotency key %s is missing", consumer->key_text));
 	else if (obstacle != NULL)
-		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, obstacle);
+		attempt_refuse(attempt, CAUSE_UNUSABLE, obstacle);
 	else
 		return true;
 	return false;
@@ -176,7 +242,7 @@ postpone(Attempt *attempt, const char *delay)
 	if (!(seconds >= 0 && seconds <= 100.0 * SECS_PER_YEAR) || strcmp(unit, " s") != 0)
 		return "invalid delay in an ack of kind \"postpone\"";
 	attempt->delay_us = (int64) (seconds * USECS_PER_SEC);
-	attempt_decide(attempt, VERDICT_POSTPONE, NULL, "the handler postponed it");
+	attempt_decide(attempt, VERDICT_POSTPONE, "the handler postponed it");
 	return NULL;
 }
 
@@ -186,11 +252,11 @@ attempt_take_ack(Attempt *attempt, const char *kind, const char *reason)
 	if (kind == NULL || strcmp(kind, "accept") == 0)
 		return NULL;
 	if (strcmp(kind, "retry") == 0)
-		attempt_decide(attempt, VERDICT_RETRY, NULL, reason);
+		attempt_decide(attempt, VERDICT_RETRY, reason);
 	else if (strcmp(kind, "reject") == 0)
-		attempt_decide(attempt, VERDICT_REJECT, CAUSE_REJECTED, reason);
+		attempt_decide(attempt, VERDICT_REJECT, reason);
 	else if (strcmp(kind, "park") == 0)
-		attempt_decide(attempt, VERDICT_PARK, CAUSE_PARKED, reason);
+		attempt_decide(attempt, VERDICT_PARK, reason);
 	else if (strcmp(kind, "postpone") == 0)
 		return postpone(attempt, reason);
 	else
@@ -202,10 +268,9 @@ void
 attempt_take_error(Attempt *attempt, int sqlerrcode, const char *message, const char *context, const char *source)
 {
 	if (sqlerrcode == ERRCODE_ACEMQ_UNDECRYPTABLE)
-		attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, message);
+		attempt_refuse(attempt, CAUSE_UNDECODABLE, message);
 	else
-		attempt_decide(attempt, sqlerrcode == ERRCODE_ACEMQ_REJECT ? VERDICT_REJECT : VERDICT_RETRY, CAUSE_REJECTED,
-		               message);
+		attempt_decide(attempt, sqlerrcode == ERRCODE_ACEMQ_REJECT ? VERDICT_REJECT : VERDICT_RETRY, message);
 	attempt->sqlerrcode = sqlerrcode;
 	attempt->context = context;
 	attempt->is_deliberate =

@@ -5,15 +5,10 @@
 #ifndef ACEMQ_ATTEMPT_H
 #define ACEMQ_ATTEMPT_H
 
+#include "cause.h"
 #include "definition.h"
 
 #include "base/error_texts.h"
-
-/* The AceMQ libraries begin x-acemq-error with the same words, and replay filters match them. */
-#define CAUSE_UNDECODABLE "could not be decoded"
-#define CAUSE_REJECTED    "the handler rejected it"
-#define CAUSE_PARKED      "the handler parked it"
-#define CAUSE_UNUSABLE    ERROR_TEXT_UNUSABLE
 
 /* A longer value could make the handler's outbox_add() fail on the size of its headers. */
 #define MAX_INHERITED 1024
@@ -44,7 +39,9 @@ typedef struct Attempt
 	Received message;
 	const Definition *consumer; /* may be NULL with the last three verdicts */
 	Verdict verdict;
-	const char *cause;   /* of a reject or park: the fixed start of x-acemq-error */
+	Cause cause;         /* of a failure */
+	const char *awaits;  /* if the consumer cannot read it yet: as acemq.dead_letter.awaits; else NULL */
+	int http_status;     /* of an endpoint's answer; 0 if there was none */
 	const char *reason;  /* unless committed; database encoding */
 	int64 delay_us;      /* of VERDICT_POSTPONE */
 	int sqlerrcode;      /* of the error that failed it; 0 if there was none */
@@ -58,8 +55,14 @@ typedef struct Attempt
 /* Read the envelope of a job's message.  Needs no transaction. */
 extern Attempt *attempt_create(const Job *job);
 
-/* Record a verdict other than accept. */
-extern void attempt_decide(Attempt *attempt, Verdict verdict, const char *cause, const char *reason);
+/* Record a verdict other than accept.  A retry, postponement, reject or park counts as the handler's. */
+extern void attempt_decide(Attempt *attempt, Verdict verdict, const char *reason);
+
+/* Record a failure that acemq itself has found, and that no retry would cure. */
+extern void attempt_refuse(Attempt *attempt, Cause cause, const char *reason);
+
+/* The same for the message and the `awaits`, or NULL, of acemq._received_refusal(). */
+extern void attempt_refuse_payload(Attempt *attempt, const char *reason, const char *awaits);
 
 /* The checks that come before the key and the body are read, and those that come after.  False with a verdict. */
 [[nodiscard]] extern bool attempt_check_envelope(Attempt *attempt);

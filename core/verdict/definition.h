@@ -75,7 +75,8 @@ typedef struct Definition
 	bool is_stream;
 	OnError on_error;
 	int32 stop_after;
-	WireTable skips; /* see stop.c */
+	WireTable skips;    /* see stop.c */
+	WireTable deferred; /* an array with the events of consumer_defer() */
 	bool has_dead_letter_table;
 
 	ResolvedHandler resolved; /* the cache of invoke.c */

@@ -59,8 +59,8 @@ ordering_note(const Attempt *attempt)
 	return value != NULL ? psprintf(" (its ordered_by value is \"%s\")", log_text_clip(value, ACEMQ_MAX_SHORTSTR)) : "";
 }
 
-void
-stop_record(const Attempt *attempt, const char *error)
+const char *
+stop_describe(const Attempt *attempt, const char *error)
 {
 	WireBytes id = attempt->message.id;
 	const char *which = id.len > 0 ? psprintf("message \"%s\"",
@@ -73,6 +73,11 @@ stop_record(const Attempt *attempt, const char *error)
 	put_valid(&json, "problem", psprintf("failed at %s: %s%s", which, error, ordering_note(attempt)));
 	put_valid(&json, "message", name_of(attempt));
 	put_valid(&json, "error", error);
+	put_text(&json, "cause", cause_name(attempt->cause));
+	if (attempt->awaits != NULL)
+		put(&json, "awaits", attempt->awaits);
+	if (attempt->http_status != 0)
+		put_int(&json, "http_status", attempt->http_status);
 	put_valid(&json, "error_code", attempt->sqlerrcode != 0 ? failure_sqlstate(attempt->sqlerrcode) : NULL);
 	put_valid(&json, "error_context", verdict_store_error_site(attempt));
 	if (attempt->key != NULL)
@@ -80,7 +85,13 @@ stop_record(const Attempt *attempt, const char *error)
 	if (attempt->job->header.kind == JOB_PARK)
 		put_bool(&json, "suspect", true);
 	appendStringInfoChar(&json, '}');
-	stop_store_add(&attempt->job->header.consumer, attempt->job->header.generation, json.data);
+	return json.data;
+}
+
+void
+stop_record(const Attempt *attempt, const char *error)
+{
+	stop_store_add(&attempt->job->header.consumer, attempt->job->header.generation, stop_describe(attempt, error));
 }
 
 /* A member of the record, or NULL. */
@@ -107,9 +118,13 @@ read_skip(const WireField *record)
 	const char *error = text_of(record, "error");
 	const char *code = text_of(record, "error_code");
 	const char *key = text_of(record, "key");
+	const WireField *status = member_of(record, "http_status");
 
 	*skip = (Skip){pnstrdup(record->name, record->name_len), error != NULL ? error : "it was skipped",
 	               .site = text_of(record, "error_context")};
+	skip->cause = cause_of_name(text_of(record, "cause"));
+	if (status != NULL)
+		skip->http_status = (int) status->value.integer;
 	skip->suspect = member_of(record, "suspect") != NULL;
 	if (code != NULL && strlen(code) == 5)
 		skip->sqlerrcode = MAKE_SQLSTATE(code[0], code[1], code[2], code[3], code[4]);

@@ -12,11 +12,16 @@ typedef struct Skip
 {
 	const char *message; /* its name in acemq.consumer.skips */
 	const char *error;
+	Cause cause;
+	int http_status;  /* 0: none */
 	int sqlerrcode;   /* 0: none */
 	const char *site; /* or NULL */
 	text *key;        /* as Attempt.key */
 	bool suspect;     /* as Copy.suspect */
 } Skip;
+
+/* The record of a stop before this message, as a JSON object. */
+extern const char *stop_describe(const Attempt *attempt, const char *error);
 
 /* Inside verdict_store_transact(): stop a queue's consumer before this message. */
 extern void stop_record(const Attempt *attempt, const char *error);

@@ -8,6 +8,10 @@
  *
  * A message with an ordering key must keep its place, so its copy is a row of
  * acemq.dead_letter instead.  core/receiver/held.c takes over from there.
+ *
+ * So is the copy of a message that its consumer cannot read yet, which
+ * sql/common/consumer/waiting.sql sends on later.  acemq._test_policy() is the
+ * twin of the policy here, for the test calls.
  */
 #include "verdict.h"
 
@@ -88,26 +92,6 @@ answer_with_error(const Attempt *attempt, JobResult *result)
 	result->refused = result->answered && result->outcome == CONSUME_REJECTED && is_refusal(attempt->sqlerrcode);
 }
 
-/* Keep the message as a dead letter, or park it. */
-static void
-set_aside(const Attempt *attempt, CopyKind kind, const char *error, bool holds_key)
-{
-	const char *ordered_by = attempt->consumer->ordered_by;
-	Copy copy = copy_of(attempt, kind);
-
-	if (ordered_by != NULL)
-		copy.place = place_of_dead_letter(&attempt->job->header, selector_parse(ordered_by), copy.message, holds_key);
-	copy.holds_key = holds_key;
-	copy.key = attempt->key;
-	copy.error = error;
-	copy.sqlerrcode = attempt->sqlerrcode;
-	copy.context = attempt->skip != NULL ? attempt->skip->site : verdict_store_error_site(attempt);
-	copy.suspect = attempt->job->header.kind == JOB_PARK || (attempt->skip != NULL && attempt->skip->suspect);
-	copy.properties = failure_set_headers(copy_for_set_aside(copy.message, server_text_to_utf8(error)), copy.sqlerrcode,
-	                                      copy.context != NULL ? server_text_to_utf8(copy.context) : NULL);
-	copy_store_add(&copy);
-}
-
 /* Can the message wait in the database, with the later ones of its key behind it? */
 static bool
 has_place(const Attempt *attempt)
@@ -130,15 +114,29 @@ static bool
 must_be_waited_for(const Attempt *attempt)
 {
 	return attempt->consumer->on_error == ON_ERROR_HOLD && attempt->verdict != VERDICT_EXPIRED &&
-	       !is_request_of_saga(&attempt->message);
+	       !is_request_of_saga(&attempt->message) && !attempt->job->header.asks_no_order;
 }
 
-/* A message whose key is unknown may belong to any.  A stop at an unknown version ends by itself. */
+/* A message whose key is unknown may belong to any. */
 static bool
 holds_its_key(const Attempt *attempt)
 {
-	return must_be_waited_for(attempt) && has_place(attempt) && attempt->job->header.lane != SELECTOR_UNKNOWN &&
-	       strstr(attempt->reason, ERROR_TEXT_UNKNOWN_VERSION) == NULL;
+	return must_be_waited_for(attempt) && has_place(attempt) && attempt->job->header.lane != SELECTOR_UNKNOWN;
+}
+
+/*
+ * Does its dead letter go on by itself once the consumer can read it?  A request has had its answer,
+ * a stream takes no retry, and a key that has gone on must not get an older message later.
+ */
+static bool
+awaits_release(const Attempt *attempt)
+{
+	const Definition *consumer = attempt->consumer;
+
+	if (attempt->awaits == NULL || consumer->mode == MODE_SERVE || consumer->is_stream ||
+	    is_request_of_saga(&attempt->message))
+		return false;
+	return consumer->ordered_by == NULL || attempt->job->header.asks_no_order || holds_its_key(attempt);
 }
 
 /* A queue's message that has expired could never succeed, and the broker would have dropped it too. */
@@ -146,19 +144,59 @@ static bool
 counts_toward_stop(const Attempt *attempt)
 {
 	/* A person has already decided about the original of this copy. */
-	if (strcmp(attempt->reason, ERROR_TEXT_DISCARDED) == 0)
+	if (attempt->cause == CAUSE_DISCARDED)
 		return false;
 	if (attempt->consumer->on_error == ON_ERROR_STOP)
 		return attempt->verdict != VERDICT_EXPIRED || attempt->consumer->is_stream;
 	return must_be_waited_for(attempt) && !holds_its_key(attempt);
 }
 
+/* What acemq._dead_letter_add() needs to know besides the message and its error. */
+static const char *
+facts_of_dead_letter(const Attempt *attempt, bool holds_key)
+{
+	const char *ordered_by = attempt->consumer->ordered_by;
+	StringInfo json = makeStringInfo();
+
+	put(json, NULL, "{");
+	put_text(json, "cause", cause_name(attempt->cause));
+	if (attempt->http_status != 0)
+		put_int(json, "http_status", attempt->http_status);
+	if (awaits_release(attempt))
+	{
+		put(json, "awaits", attempt->awaits);
+		put_int(json, "expires", attempt->message.expires_at);
+	}
+	if (ordered_by != NULL)
+		place_put_dead_letter(json, &attempt->job->header, selector_parse(ordered_by), &attempt->message, holds_key);
+	appendStringInfoChar(json, '}');
+	return json->data;
+}
+
+/* Keep the message as a dead letter, or park it. */
+static void
+set_aside(const Attempt *attempt, CopyKind kind, const char *error, bool holds_key)
+{
+	Copy copy = copy_of(attempt, kind);
+
+	copy.facts = facts_of_dead_letter(attempt, holds_key);
+	copy.needs_row = holds_key || awaits_release(attempt);
+	copy.key = attempt->key;
+	copy.error = error;
+	copy.sqlerrcode = attempt->sqlerrcode;
+	copy.context = attempt->skip != NULL ? attempt->skip->site : verdict_store_error_site(attempt);
+	copy.suspect = attempt->job->header.kind == JOB_PARK || (attempt->skip != NULL && attempt->skip->suspect);
+	copy.properties = failure_set_headers(copy_for_set_aside(copy.message, server_text_to_utf8(error)), copy.sqlerrcode,
+	                                      copy.context != NULL ? server_text_to_utf8(copy.context) : NULL);
+	copy_store_add(&copy);
+}
+
 /* There will be no further attempt, unless the consumer stops here and is resumed. */
 static void
-give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const char *cause)
+give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const char *heading)
 {
 	const Definition *consumer = attempt->consumer;
-	const char *error = psprintf("%s: %s", cause, attempt->reason);
+	const char *error = psprintf("%s: %s", heading, attempt->reason);
 
 	set_error(result, error);
 	result->outcome = consumer->on_error == ON_ERROR_SKIP ? CONSUME_SKIPPED : outcome;
@@ -166,7 +204,7 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 		result->status = JOB_STOP_AT_MESSAGE;
 	else
 		result->nears_stop = counts_toward_stop(attempt);
-	if (verdict_store_give_up(attempt, result, outcome, cause, error))
+	if (verdict_store_give_up(attempt, result, outcome, heading, error))
 		return;
 	if (result->status == JOB_STOP_AT_MESSAGE)
 	{
@@ -179,6 +217,7 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 		answer_with_error(attempt, result);
 	if (holds_its_key(attempt))
 		result->status = JOB_HELD;
+	result->awaits_release = awaits_release(attempt);
 	if (consumer->on_error != ON_ERROR_SKIP)
 		set_aside(attempt, outcome == CONSUME_PARKED ? COPY_PARKED : COPY_DEAD_LETTER, error,
 		          result->status == JOB_HELD);
@@ -197,6 +236,8 @@ follow_skip(const Attempt *attempt, JobResult *result)
 		result->status = JOB_NOT_RUN;
 		return;
 	}
+	failed.cause = skip->cause;
+	failed.http_status = skip->http_status;
 	failed.sqlerrcode = skip->sqlerrcode;
 	failed.key = skip->key;
 	set_error(result, skip->error);
@@ -339,9 +380,10 @@ record_failure(void *argument)
 	else if (attempt->verdict == VERDICT_SKIP)
 		follow_skip(attempt, result);
 	else if (attempt->verdict == VERDICT_EXPIRED)
-		give_up(attempt, result, CONSUME_DEAD_LETTERED, attempt->cause);
+		give_up(attempt, result, CONSUME_DEAD_LETTERED, cause_heading(attempt->cause));
 	else
-		give_up(attempt, result, attempt->verdict == VERDICT_PARK ? CONSUME_PARKED : CONSUME_REJECTED, attempt->cause);
+		give_up(attempt, result, attempt->verdict == VERDICT_PARK ? CONSUME_PARKED : CONSUME_REJECTED,
+		        cause_heading(attempt->cause));
 }
 
 void

@@ -123,11 +123,21 @@ read_on_error(const char *text)
 	return text != NULL && strcmp(text, "stop") == 0 ? ON_ERROR_STOP : ON_ERROR_DEAD_LETTER;
 }
 
+/* Of an object or an array.  Null has none. */
+static WireTable
+members_of(const WireTable *row, const char *name)
+{
+	const WireField *field = wire_table_find(row, name);
+
+	if (field == NULL || (field->kind != WIRE_TABLE && field->kind != WIRE_ARRAY))
+		return (WireTable){0};
+	return (WireTable){field->value.list.items, field->value.list.count};
+}
+
 static void
 read_handler(const WireTable *row, Definition *handler)
 {
 	const WireField *backoff = wire_table_find(row, "retry_backoff");
-	const WireField *skips = wire_table_find(row, "skips");
 
 	*handler = (Definition){
 	    .name = text_of(row, "name"),
@@ -154,9 +164,9 @@ read_handler(const WireTable *row, Definition *handler)
 	    .give_up_after = int_of(row, "give_up_after"),
 	    .on_error = read_on_error(text_of(row, "on_error")),
 	    .stop_after = (int32) int_of(row, "stop_after"),
+	    .skips = members_of(row, "skips"),
+	    .deferred = members_of(row, "deferred"),
 	};
-	if (skips != NULL && skips->kind == WIRE_TABLE)
-		handler->skips = (WireTable){skips->value.list.items, skips->value.list.count};
 }
 
 static void
@@ -343,6 +353,8 @@ poll_version(const char *action)
 	if (!consumers.current || database_try(&statement, 1, &result, &error) != STORE_DONE)
 		return false;
 	consumers.version = result_int(result, 0, 0, 0);
+	if (PQgetisnull(result, 0, 0))
+		consumers_poll_soon(); /* more messages are to be released */
 	PQclear(result);
 	return known != 0 && consumers.version == known;
 }

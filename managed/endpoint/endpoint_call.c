@@ -91,17 +91,17 @@ set_stage(EndpointCall *call, Stage stage)
 }
 
 static void
-end(EndpointCall *call, Verdict verdict, const char *cause, const char *reason)
+end(EndpointCall *call, Verdict verdict, const char *reason)
 {
-	attempt_decide(call->attempt, verdict, cause, reason);
+	attempt_decide(call->attempt, verdict, reason);
 	set_stage(call, STAGE_ENDED);
 }
 
 /* The message has failed by its own fault. */
 static void
-fail(EndpointCall *call, Verdict verdict, const char *cause, const char *reason)
+fail(EndpointCall *call, Verdict verdict, const char *reason)
 {
-	end(call, verdict, cause, reason);
+	end(call, verdict, reason);
 	call_log_failure(call->attempt);
 }
 
@@ -110,7 +110,7 @@ await_new_definition(EndpointCall *call)
 {
 	consumers_poll_soon();
 	call->pause_us = CHANGED_PAUSE_US;
-	end(call, VERDICT_NOT_RUN, NULL, NULL);
+	end(call, VERDICT_NOT_RUN, NULL);
 }
 
 EndpointCall *
@@ -150,7 +150,7 @@ endpoint_call_read(EndpointCall *call)
 	if (call->absorbed != NULL)
 	{
 		call->pause_us = OUTAGE_PAUSE_US;
-		end(call, VERDICT_NOT_RUN, NULL, NULL);
+		end(call, VERDICT_NOT_RUN, NULL);
 	}
 	else if (call->attempt->consumer == NULL)
 		await_new_definition(call);
@@ -186,18 +186,21 @@ endpoint_call_take_admission(EndpointCall *call, const Admission *admission)
 {
 	MemoryContext caller = MemoryContextSwitchTo(call->memory);
 	Attempt *attempt = call->attempt;
+	Cause cause = cause_of_name(admission->state);
 
 	set_stage(call, STAGE_ADMITTED);
 	if (admission->state == NULL)
 		await_new_definition(call);
 	else if (strcmp(admission->state, "duplicate") == 0)
-		attempt_decide(attempt, VERDICT_DUPLICATE, NULL, NULL);
+		attempt_decide(attempt, VERDICT_DUPLICATE, NULL);
 	else if (strcmp(admission->state, "slow") == 0)
-		attempt_decide(attempt, VERDICT_RETRY, NULL, admission->problem);
-	else if (strcmp(admission->state, "invalid") == 0)
-		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, pstrdup(admission->problem));
+		attempt_decide(attempt, VERDICT_RETRY, admission->problem);
+	else if (cause == CAUSE_UNKNOWN_VERSION)
+		attempt_refuse_payload(attempt, admission->problem, admission->request_body.data);
+	else if (cause != CAUSE_NONE)
+		attempt_refuse(attempt, cause, admission->problem);
 	else if (admission->problem != NULL && content_type_is_json(attempt->message.properties.content_type))
-		attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, pstrdup(admission->problem));
+		attempt_refuse(attempt, CAUSE_UNDECODABLE, admission->problem);
 	else if (attempt->verdict == VERDICT_ACCEPT)
 		keep_request(call, admission);
 	MemoryContextSwitchTo(caller);
@@ -236,7 +239,7 @@ begin(EndpointCall *call, HttpClient *client)
 	else if (call->attempt->verdict != VERDICT_ACCEPT)
 		set_stage(call, call->attempt->verdict == VERDICT_DUPLICATE ? STAGE_ACCEPTED : STAGE_ENDED);
 	else if ((problem = judge_must_rest(job)) != NULL)
-		end(call, VERDICT_CANNOT_WORK, NULL, problem);
+		end(call, VERDICT_CANNOT_WORK, problem);
 	else if (job->kind == JOB_CHECK || judge_is_down(job))
 		begin_checks(call, client, STAGE_CHECKING_FIRST, WHOLE_SERIES);
 	else
@@ -257,7 +260,7 @@ take_first_checks(EndpointCall *call)
 	const char *problem = judge_first_checks(&call->delivery->job, &call->checks);
 
 	if (problem != NULL)
-		end(call, VERDICT_CANNOT_WORK, NULL, problem);
+		end(call, VERDICT_CANNOT_WORK, problem);
 	else
 		set_stage(call, call->delivery->job.kind == JOB_CHECK ? STAGE_ENDED : STAGE_NEW);
 }
@@ -278,9 +281,12 @@ take_refusal(EndpointCall *call, const Checks *checks)
 		call->attempt->delay_us = judgement.delay_us;
 
 	if (judgement.verdict == VERDICT_RETRY || judgement.verdict == VERDICT_REJECT)
-		fail(call, judgement.verdict, judgement.cause, judgement.reason);
+		fail(call, judgement.verdict, judgement.reason);
 	else
-		end(call, judgement.verdict, judgement.cause, judgement.reason);
+		end(call, judgement.verdict, judgement.reason);
+	if (judgement.may_be_done)
+		call->attempt->cause = CAUSE_NOT_204;
+	call->attempt->http_status = Max(call->answer.status, 0);
 }
 
 static void
@@ -326,9 +332,9 @@ endpoint_call_take_record(EndpointCall *call, bool is_claimed)
 	MemoryContext caller = MemoryContextSwitchTo(call->memory);
 
 	if (is_claimed && call->was_posted)
-		fail(call, VERDICT_RETRY, NULL, "the endpoint answered 204 while the key was claimed and not confirmed");
+		fail(call, VERDICT_RETRY, "the endpoint answered 204 while the key was claimed and not confirmed");
 	else if (is_claimed)
-		end(call, VERDICT_IN_PROGRESS, NULL, "its idempotency key is claimed");
+		end(call, VERDICT_IN_PROGRESS, "its idempotency key is claimed");
 	else
 		set_stage(call, STAGE_ENDED);
 	MemoryContextSwitchTo(caller);

@@ -200,15 +200,12 @@ judge_by_status(const Answer *answer)
 		judgement.delay_us = 1000 * Max(answer->retry_after_ms, RETRY_AFTER_MIN_MS);
 	}
 	else if (answer->status == HTTP_UNPROCESSABLE)
-	{
 		judgement.verdict = VERDICT_REJECT;
-		judgement.cause = CAUSE_REJECTED;
-	}
 	else if (answer->status / 100 == 2)
 	{
 		/* The work may be done, so do not repeat it.  But a page is more likely an error's, or another site's. */
 		judgement.verdict = answer->is_page ? VERDICT_RETRY : VERDICT_REJECT;
-		judgement.cause = CAUSE_UNUSABLE;
+		judgement.may_be_done = !answer->is_page;
 		judgement.reason = psprintf(ERROR_TEXT_NOT_204 ", but %s", judgement.reason);
 	}
 	return judgement;

@@ -13,10 +13,10 @@
 typedef struct Judgement
 {
 	Verdict verdict;
-	const char *cause; /* see attempt_decide() */
 	const char *reason;
-	int64 delay_us; /* of a postponement or a repeat */
-	bool slows;     /* see JobResult */
+	int64 delay_us;   /* of a postponement or a repeat */
+	bool slows;       /* see JobResult */
+	bool may_be_done; /* of a reject: the answer was a success, but not 204 */
 } Judgement;
 
 /* ---- before a request ---- */

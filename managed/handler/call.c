@@ -399,7 +399,7 @@ call_read_message(Delivery *delivery, Content *content, const char **key)
 	message_clear_lookup_error();
 	attempt = admit(delivery, consumer != NULL ? keep_definition(consumer) : NULL, content, key);
 	if (consumer == NULL)
-		attempt_decide(attempt, VERDICT_NOT_RUN, NULL, NULL);
+		attempt_decide(attempt, VERDICT_NOT_RUN, NULL);
 	return attempt;
 }
 
@@ -436,7 +436,7 @@ call_prepare(Call *call, Delivery *const *deliveries, int count, TimestampTz not
 	{
 		call->statement.sql = NULL;
 		call->count = 1;
-		attempt_decide(first, VERDICT_REPEAT, NULL, lookup_error);
+		attempt_decide(first, VERDICT_REPEAT, lookup_error);
 	}
 }
 
@@ -477,11 +477,29 @@ is_marked(const PGresult *error, const char *type)
 	return mark != NULL && strcmp(mark, type) == 0 && context != NULL && strstr(context, "_consume_") != NULL;
 }
 
-/* Has the database refused a message before it called the handler? */
+/*
+ * Has the database refused a message before it called the handler?  A handler can set the mark too, and may
+ * have one of our functions among its callers.  But the context begins with the function that has raised it.
+ */
 static bool
 is_refusal(const PGresult *error)
 {
-	return is_marked(error, BROKEN_SCHEMA) || is_marked(error, REUSED_ID);
+	const char *context = PQresultErrorField(error, PG_DIAG_CONTEXT);
+
+	return (is_marked(error, BROKEN_SCHEMA) || is_marked(error, REUSED_ID)) &&
+	       strstr(pnstrdup(context, strcspn(context, "\n")), "acemq._consume_") != NULL;
+}
+
+static void
+take_refusal(Attempt *attempt, const PGresult *error)
+{
+	const char *message = error_field(error, PG_DIAG_MESSAGE_PRIMARY);
+	const char *detail = error_field(error, PG_DIAG_MESSAGE_DETAIL);
+
+	if (is_marked(error, REUSED_ID))
+		attempt_refuse(attempt, CAUSE_ID_CONFLICT, message); /* examine() tells a discarded one from that */
+	else
+		attempt_refuse_payload(attempt, message, detail != NULL && detail[0] != '\0' ? detail : NULL);
 }
 
 /* Was the error raised by this function of the server's source?  Unlike its text, that is not translated. */
@@ -617,7 +635,7 @@ follow_blame(Call *call, const CallFailure *failure, const FailureFacts *facts, 
 			absorb(report, message, 0);
 			break;
 		case BLAME_CONSUMER:
-			attempt_decide(attempt, VERDICT_CANNOT_WORK, NULL, findings.broken != NULL ? findings.broken : message);
+			attempt_decide(attempt, VERDICT_CANNOT_WORK, findings.broken != NULL ? findings.broken : message);
 			break;
 		case BLAME_MESSAGE:
 			charge_message(attempt, failure->error, findings.site);
@@ -653,7 +671,7 @@ take_unreadable_payload(Call *call, const CallFailure *failure, const char *prob
 		return CALL_AGAIN;
 	}
 	content_name_labels(&attempt->message, &failed);
-	attempt_decide(attempt, VERDICT_PARK, CAUSE_UNDECODABLE, failed.problem);
+	attempt_refuse(attempt, CAUSE_UNDECODABLE, failed.problem);
 	return CALL_DECIDED;
 }
 
@@ -679,11 +697,11 @@ take_examination(Call *call, const CallFailure *failure, const PGresult *row, Jo
 
 	/* As in attempt_check_content(), only the key and expiry come before an unreadable payload. */
 	if (strcmp(state, "duplicate") == 0)
-		attempt_decide(attempt, VERDICT_DUPLICATE, NULL, NULL);
-	else if (strcmp(state, "reused") == 0)
-		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, problem);
+		attempt_decide(attempt, VERDICT_DUPLICATE, NULL);
+	else if (strcmp(state, "id_conflict") == 0 || strcmp(state, "discarded") == 0)
+		attempt_refuse(attempt, cause_of_name(state), problem);
 	else if (strcmp(state, "in_progress") == 0)
-		attempt_decide(attempt, VERDICT_IN_PROGRESS, NULL, "its idempotency key is claimed");
+		attempt_decide(attempt, VERDICT_IN_PROGRESS, "its idempotency key is claimed");
 	else if (problem != NULL && attempt->verdict != VERDICT_EXPIRED && (needs_payload(attempt) || sent_payload))
 		return take_unreadable_payload(call, failure, problem);
 	else if (failure->error != NULL)
@@ -763,7 +781,7 @@ call_judge(Call *call, const CallFailure *failure, JobResult *report)
 	}
 	if (is_refusal(failure->error))
 	{
-		attempt_decide(attempt, VERDICT_REJECT, CAUSE_UNUSABLE, error_field(failure->error, PG_DIAG_MESSAGE_PRIMARY));
+		take_refusal(attempt, failure->error);
 		return examine(call, &(CallFailure){0}, report);
 	}
 	return examine(call, failure, report);

@@ -370,7 +370,7 @@ is_due_to_round(const Round *round)
 static void
 stop_consumer(Round *round, const char *problem)
 {
-	attempt_decide(round->calls[0].attempts[0], VERDICT_CANNOT_WORK, NULL, problem);
+	attempt_decide(round->calls[0].attempts[0], VERDICT_CANNOT_WORK, problem);
 	round->calls[0].count = 1;
 	round->decided = 1;
 }

@@ -206,7 +206,7 @@ refusal_from(Datum result)
 	if (state == NULL)
 		return (Refusal){0};
 	return (Refusal){MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4]), refusal_field(result, 2),
-	                 refusal_field(result, 3)};
+	                 refusal_field(result, 3), refusal_field(result, 4)};
 }
 
 Refusal

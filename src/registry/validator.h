@@ -15,6 +15,7 @@ typedef struct Refusal
 	int sqlerrcode;
 	const char *message; /* NULL: it is not refused */
 	const char *hint;
+	const char *awaits; /* if a consumer cannot read the version yet: as acemq.dead_letter.awaits */
 } Refusal;
 
 /* Is any subject checked, and is this one?  Both need a transaction. */

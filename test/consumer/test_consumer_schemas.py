@@ -250,7 +250,7 @@ STREAM = pytest.param("none", {"stream_offset": "first"}, id="stream",
 
 @pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("level, options", [
-    pytest.param("none", {"ordered_by": "payload:order"}, marks=pytest.mark.long_only),
+    pytest.param("none", {"ordered_by": "payload:missing"}, marks=pytest.mark.long_only),
     ("full", {"on_error": "stop"}), STREAM])
 def test_a_consumer_that_has_stopped_at_an_unknown_version_goes_on_by_itself(db, level, options):
     db.vhost.declare("q", **({"x_queue_type": "stream"} if "stream_offset" in options else {}))

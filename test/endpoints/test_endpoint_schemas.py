@@ -15,17 +15,18 @@ def test_an_endpoint_waits_at_a_version_that_it_cannot_read(db, app, relay):
     db.sql("""SELECT acemq.schema_set_compatibility('paid', 'full'),
                      acemq.schema_register_as('paid', 1, 'json-schema', '{"required": ["order"]}')""")
     publish(db, {"order": 7}, message_id="m0", type="paid", headers={"x-acemq-version": 3, "acemq-oldest-reader": 3})
-    problem = await_consumer(db, state="stopped")["problem"]
-    assert problem.endswith('only version 3 or later can read it (its ordered_by value is "7")') and app.accepted == []
+    await_consumer(db, rejected=1)
+    assert db.value("SELECT error FROM acemq.dead_letters").endswith("only version 3 or later can read it")
 
-    publish(db, {}, message_id="m1", type="paid", headers={"acemq-is-reply": "true"})
+    publish(db, {"order": 7}, message_id="m1", type="paid", headers={"acemq-is-reply": "true"})
     call(db, "schema_register_as", "paid", 3, "json-schema", '{"required": ["order"], "title": "euros"}')
-    # The route's old instances may still run.  This is what the hosts call while a consumer is stopped.
-    db.sql("SELECT acemq._resume_at_known_versions()")
-    assert db.value("SELECT stopped IS NOT NULL FROM acemq.consumer") and app.accepted == []
+    # The route's old instances may still run.  This is what the hosts call while messages wait.
+    db.sql("SELECT acemq._poll_waiting()")
+    assert db.value("SELECT cause FROM acemq.dead_letter WHERE awaits IS NOT NULL") == "unknown_version"
+    assert app.accepted == []
     call(db, "consumer_resume", "q")
     await_consumer(db, acked=2)
-    assert sorted(message["id"] for message in app.accepted) == ["m0", "m1"]
+    assert [message["id"] for message in app.accepted] == ["m0", "m1"]
 
 
 def test_unlabelled_json_that_does_not_parse_is_not_posted(db, app, relay):

@@ -28,7 +28,7 @@ RELEASED = {
     "stream_discarded": "the stream has discarded unread messages",
     "stream_replaced": "the stream does not have the message",
 }
-ONLY_IN_SQL = {"awaits_unbind", "silent_relay", "unbind_held", "holds_messages"}
+ONLY_IN_SQL = {"awaits_unbind", "silent_relay", "unbind_held", "holds_messages", "unknown_version"}
 
 
 def sources(pattern, *folders):

@@ -3,8 +3,9 @@
 -- A queue's consumer records its stop in its own row.  That gives the row another generation, so no
 -- process of acemq-relay begins another call, however long ago it has read the definitions.
 --
---   stopped   problem, and what core/verdict/stop.c needs for a skip: message, a name by which
---             it is recognized, error, error_code, error_context, key and suspect
+--   stopped   problem, cause, awaits (waiting.sql), and what core/verdict/stop.c needs for a skip:
+--             message, a name by which it is recognized, error, error_code, error_context,
+--             http_status, key and suspect
 --   skips     such records by the names of their messages.  There can be several, because
 --             another message may stop the consumer before a skipped one has come again
 --
@@ -43,13 +44,11 @@ CREATE OR REPLACE FUNCTION acemq._consumer_skip(caller acemq._caller, name text)
 AS $$
 DECLARE
     c constant acemq.consumer := acemq._consumer_for_update(caller, name, or_operator => true);
-    stop jsonb := c.stopped;
+    stop jsonb := acemq._stop_record(c.stopped, NULL, NULL);
 BEGIN
     IF c.stream_offset IS NOT NULL THEN
-        -- As bgworker/jobs/stream_position.c has written it.
-        SELECT jsonb_build_object('message', parts[1], 'error', parts[2]) INTO stop
-        FROM acemq.consumer_position, regexp_match(error, '^failed at offset ([0-9]+): (.*)$') parts
-        WHERE consumer = c.id;
+        SELECT acemq._stop_record(NULL, p.error, p.stop) INTO stop
+        FROM acemq.consumer_position p WHERE p.consumer = c.id;
         UPDATE acemq.consumer_position SET error = NULL WHERE consumer = c.id AND error IS NOT NULL;
     END IF;
     IF stop ->> 'message' IS NULL THEN
@@ -62,7 +61,7 @@ BEGIN
     UPDATE acemq.consumer t
     SET stopped = NULL,
         skips = coalesce(t.skips, '{}')
-                || jsonb_build_object(stop ->> 'message', stop - '{message, problem}'::text[])
+                || jsonb_build_object(stop ->> 'message', stop - '{message, problem, awaits}'::text[])
     WHERE t.name = c.name;
 END
 $$;

@@ -57,8 +57,9 @@ COMMENT ON FUNCTION acemq._dead_letter_settle IS 'internal: deletes the dead let
 -- The headers are edited here as acemq.replay() would edit them, so that a retry only has to add its time.
 -- `key` is the stored idempotency key, if the attempt came as far as that.  The caller has checked that it may write for the consumer.
 --
--- `place` is from core/jobs/place.c.  It has the `ordering_key`.  For a dead letter that holds its key it also has the `lane`,
--- the `lane_rule`, the time `received`, and the `id` of the held message that it replaces, if there is one.
+-- `place` is from core/verdict/verdict.c.  It has the `cause`, an endpoint's `http_status` and the `ordering_key`.
+-- For a message that waits for a release it has what that `awaits`, and when it `expires`.  For a dead letter that
+-- holds its key it has the `lane`, the `lane_rule`, the time `received`, and the `id` of the held message that it replaces.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_add(
     consumer uuid, kind text, m acemq.message, error text, error_code text, error_context text, properties bytea, body bytea,
     key text, place jsonb)
@@ -86,7 +87,7 @@ BEGIN
     IF lane IS NOT NULL THEN
         c := acemq._held_lock_consumer(consumer);
     ELSE
-        SELECT * INTO c FROM acemq.consumer t WHERE t.id = consumer AND t.dead_letters = 'table';
+        SELECT * INTO c FROM acemq.consumer t WHERE t.id = consumer AND (t.dead_letters = 'table' OR jsonb_exists(place, 'awaits'));
         IF NOT FOUND THEN
             RETURN false;
         END IF;
@@ -138,12 +139,15 @@ BEGIN
     properties := coalesce(acemq._amqp_edit_headers(properties, removed, stamps),
                            acemq._amqp_edit_headers(properties, removed, ''), properties);
     LOOP
-        INSERT INTO acemq.dead_letter (id, consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, attempts,
+        INSERT INTO acemq.dead_letter (cause, http_status, awaits, expires_at,
+                                       id, consumer_id, consumer, run_as, queue, kind, message_id, correlation_id, type, attempts,
                                        error, error_code, error_context, headers, payload, properties, body, key, claim, claimed_body,
                                        lane, lane_rule, ordering_key, received_at, key_scope, key_selector,
                                        payload_version, first_routing_key, error_group,
                                        corrected_at, first_properties, first_body, first_payload)
-        VALUES (coalesce(former_id, nextval('acemq.dead_letter_id_seq')),
+        VALUES (place ->> 'cause', (place -> 'http_status')::smallint, place ->> 'awaits',
+                acemq._held_time((place -> 'expires')::bigint),
+                coalesce(former_id, nextval('acemq.dead_letter_id_seq')),
                 c.id, c.name, c.run_as, coalesce(m.queue, c.queue), kind, m.id, m.correlation_id, m.type, m.attempt,
                 error, error_code, error_context, coalesce(m.headers, '{}'), m.payload, properties, body, key, claim, claimed_body,
                 lane, coalesce((place -> 'lane_rule')::integer, 0), ordering_key,

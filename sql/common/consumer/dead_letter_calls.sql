@@ -164,7 +164,7 @@ BEGIN
     IF d.lane IS NOT NULL THEN
         PERFORM acemq._retry_in_place(d);
         RETURN true;
-    ELSIF strpos(d.error, acemq._error_text('discarded')) > 0 THEN
+    ELSIF acemq._cause(d.cause, d.error) = 'discarded' THEN
         PERFORM acemq._unmark_discarded(acemq._current_key(d));
     END IF;
     PERFORM acemq._retry_through_outbox(c, d);

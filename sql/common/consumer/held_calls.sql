@@ -154,13 +154,6 @@ END $$;
 COMMENT ON FUNCTION acemq._retry_in_place IS
     'internal: lets a row with a lane be handled as soon as it has its turn';
 
--- Only a person can tell whether a route that has answered with the wrong status has done its work.
-CREATE OR REPLACE FUNCTION acemq._may_be_done(error text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
-    SELECT starts_with(error, acemq._error_text('unusable') || ': ' || acemq._error_text('not_204')) IS TRUE
-$$;
-COMMENT ON FUNCTION acemq._may_be_done IS
-    'internal: whether a dead letter with this error may have taken effect at its endpoint';
-
 -- The caller has locked the consumer, and gives its row a new version.
 CREATE OR REPLACE FUNCTION acemq._resume_held_keys(c acemq.consumer) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
@@ -168,10 +161,13 @@ AS $$
 DECLARE
     d acemq.dead_letter;
 BEGIN
-    -- The conditions on kind and lane are those of the index dead_letter_holder.
+    PERFORM acemq._release_readable(c);
+
+    -- The conditions on kind and lane are those of the index dead_letter_holder.  Only a person can tell
+    -- whether a route that has answered with the wrong status has done its work.
     FOR d IN SELECT * FROM acemq.dead_letter
              WHERE consumer_id = c.id AND kind <> 'held' AND num_nonnulls(lane) = 1
-               AND NOT acemq._may_be_done(error)
+               AND (awaits IS NULL AND acemq._cause(cause, error) IS DISTINCT FROM 'not_204') IS TRUE
              ORDER BY id FOR UPDATE
     LOOP
         PERFORM acemq._retry_in_place(d);

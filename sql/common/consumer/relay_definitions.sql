@@ -77,6 +77,7 @@ BEGIN
     END IF;
     SELECT jsonb_agg(to_jsonb(c) || jsonb_build_object(
                'generation', c.xmin::text::bigint, 'is_endpoint', acemq._is_endpoint(c.handler),
+               'deferred', ARRAY(SELECT jsonb_object_keys(c.deferred)),
                'source', coalesce(c.moving_from[1], c.queue),
                'shape', hashtextextended(
                    ROW(coalesce(c.moving_from[1], c.queue), c.ordered_by, r.rolcanlogin,
@@ -132,8 +133,8 @@ BEGIN
         leases := ARRAY(SELECT (consumer, l.process, took_over) FROM acemq.consumer_lease l
                         ORDER BY consumer);
     END IF;
-    IF EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user AND stopped IS NOT NULL) THEN
-        PERFORM acemq._resume_at_known_versions();
+    IF (acemq._poll_waiting()).is_releasing THEN
+        RETURN NULL;  -- The program asks again soon.
     END IF;
     RETURN hashtextextended(concat(
         leases, pg_postmaster_start_time(), acemq.version(),

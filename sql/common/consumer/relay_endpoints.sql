@@ -5,8 +5,9 @@
 -- changed.  The state is one of these:
 --
 --   duplicate   as _key_verdict() defines it
---   invalid     it breaks its schema, or another event has used its id, as `problem` says
 --   new         with its request.  `problem` says why its JSON could not be parsed
+--   a cause     id_conflict, discarded, invalid or unknown_version, as `problem` explains.  With the
+--               last, `request_body` is what the message awaits
 --
 -- A claimed key counts as new, because the route has claimed it, and answers for it.
 --
@@ -27,6 +28,7 @@ DECLARE
     m acemq.message;
     payload text;
     request record;
+    refusal acemq._refusal;
 BEGIN
     PERFORM acemq._consume_check_owner();
     SELECT name, idempotency_scope, deploy INTO c FROM acemq.consumer t
@@ -48,12 +50,16 @@ BEGIN
         IF jsonb_exists(marks, stored[place]) THEN
             state := acemq._key_verdict('CONFIRMED', marks ->> stored[place], NULL, types[place], NULL);
             IF state = 'reused' THEN
-                state := 'invalid';
+                state := acemq._conflict_cause(marks ->> stored[place]);
                 problem := acemq._id_conflict(marks ->> stored[place], types[place]);
             END IF;
         ELSIF checks[place] IS NOT NULL THEN
-            problem := acemq._endpoint_refusal(c.name, c.deploy COLLATE "default", m, checks[place]);
-            state := CASE WHEN problem IS NULL THEN 'new' ELSE 'invalid' END;
+            refusal := acemq._endpoint_check(c.name, c.deploy COLLATE "default", m, checks[place]);
+            IF refusal.message IS NOT NULL THEN
+                state := acemq._refusal_cause(refusal);
+                problem := refusal.message;
+                request_body := refusal.awaits;
+            END IF;
         END IF;
         IF state = 'new' AND m.type IS NOT NULL THEN
             problem := (acemq._parse_payload(payloads[place])).problem;
@@ -69,17 +75,17 @@ COMMENT ON FUNCTION acemq._consume_admit IS
     'internal: finds the duplicates among the messages of an endpoint, and writes the requests';
 
 -- A payload that is too deep or too large to be checked must not fail the other messages.
-CREATE OR REPLACE FUNCTION acemq._endpoint_refusal(
+CREATE OR REPLACE FUNCTION acemq._endpoint_check(
     consumer text, deploy text, m acemq.message, body bytea)
-    RETURNS text LANGUAGE plpgsql
+    RETURNS acemq._refusal LANGUAGE plpgsql
 AS $$
 BEGIN
-    RETURN (acemq._received_refusal(deploy, m.type, m.version, body,
-                                    acemq._schema_envelope(m, consumer, false))).message;
+    RETURN acemq._received_refusal(deploy, m.type, m.version, body,
+                                   acemq._schema_envelope(m, consumer, false));
 EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
-    RETURN SQLERRM;
+    RETURN ROW(SQLSTATE, SQLERRM, NULL, NULL)::acemq._refusal;
 END $$;
-COMMENT ON FUNCTION acemq._endpoint_refusal IS 'internal: how a message breaks its schema, or null';
+COMMENT ON FUNCTION acemq._endpoint_check IS 'internal: how a message breaks its schema, or null';
 
 -- Confirms the keys of messages that have taken effect, unless the application has done that.
 -- Returns the positions of those that it has claimed and not confirmed.  A duplicate has no type.

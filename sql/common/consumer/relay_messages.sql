@@ -95,19 +95,21 @@ RETURNS void
 AS $$
 DECLARE
     c constant acemq.consumer := acemq._consumer_own(id);
-    has_lane constant boolean := jsonb_exists(place::jsonb, 'lane');
+    facts constant jsonb := place;
+    has_lane constant boolean := jsonb_exists(facts, 'lane');
 BEGIN
     PERFORM acemq._consume_check_owner();
     -- An open deploy may have locked the consumer's row.  The program cannot wait for that.
     IF has_lane THEN
         SET LOCAL lock_timeout = '100ms';
     END IF;
-    IF kind IN ('dead_lettered', 'parked') AND (c.dead_letters = 'table' OR has_lane) THEN
+    IF kind IN ('dead_lettered', 'parked')
+       AND (c.dead_letters = 'table' OR has_lane OR jsonb_exists(facts, 'awaits')) THEN
         m.payload := (acemq._parse_payload(payload)).payload;
         key := acemq._scoped_key(c.idempotency_scope,
                                  coalesce(key, CASE c.idempotency_key WHEN 'id' THEN m.id END));
         IF acemq._dead_letter_add(id, kind, m, error, error_code, error_context, properties,
-                                  body, key, place::jsonb)
+                                  body, key, facts)
         THEN
             PERFORM acemq._leave_expired_key(key);
             RETURN;

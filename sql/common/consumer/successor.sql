@@ -141,8 +141,8 @@ BEGIN
         UPDATE acemq.consumer SET id = p.consumer WHERE name = heir;
         UPDATE acemq.dead_letter SET consumer_id = p.consumer WHERE consumer = heir AND consumer_id = own_id;
     END IF;
-    INSERT INTO acemq.consumer_position (consumer, handled, fingerprint, start, error, failed_message_id)
-    VALUES (p.consumer, p.handled, p.fingerprint, p.start, p.error, p.failed_message_id);
+    INSERT INTO acemq.consumer_position (consumer, handled, fingerprint, start, error, failed_message_id, stop)
+    VALUES (p.consumer, p.handled, p.fingerprint, p.start, p.error, p.failed_message_id, p.stop);
     RETURN true;
 END
 $$;

@@ -1,74 +1,17 @@
--- Going on after an unknown version.
-
--- Null unless a consumer has stopped at a version that it did not know.  The error of _schema_verdict()
--- or _guard_refusal() then begins like this, and may go on in one of these ways:
+-- Messages that a consumer cannot read yet, and how they go on.
 --
---   could not be handled: subject "paid" has no JSON schema of version 3
---       , and only version 2 or later can read it
---       , so version 1 was tried: ...
---       , since the deploy no longer names that subject
-CREATE OR REPLACE FUNCTION acemq._has_awaited_version(consumer uuid, deploy text, error text)
-    RETURNS boolean LANGUAGE plpgsql
-AS $$
-#variable_conflict use_variable
-DECLARE
-    before_subject constant text := acemq._error_text('unusable') || ': subject "';
-    after_subject constant text := format('" %s ', acemq._error_text('unknown_version'));
-    subject constant text := substr(split_part(error, after_subject, 1), length(before_subject) + 1);
-    numbers constant text[] := regexp_match(
-        split_part(error, after_subject, 2),
-        '^([0-9]+)(, and only version ([0-9]+)|, so version ([0-9]+)|(, since the deploy no longer)){0,1}');
-    choice record;
-BEGIN
-    IF numbers IS NULL OR NOT starts_with(error, before_subject) THEN
-        RETURN NULL;
-    ELSIF NOT EXISTS (SELECT FROM acemq.schema_versions(subject)) THEN
-        RETURN NULL;  -- The subject is unprintable, and the error does not have its exact text.
-    ELSIF numbers[5] IS NOT NULL AND EXISTS (
-        SELECT FROM acemq.schema_guard g WHERE g.subject = subject AND g.consumer = $1 AND g.is_active) THEN
-        RETURN false;
-    END IF;
-    SELECT c.* INTO choice
-    FROM acemq._nearest_named(deploy, subject, numbers[1]::integer),
-         acemq._schema_choice(subject, numbers[1]::integer, true, nearest, numbers[3]::bigint) c;
-    RETURN NOT choice.is_enforced
-        OR choice.chosen IS NOT NULL AND choice.chosen IS DISTINCT FROM numbers[4]::integer;
-END $$;
-COMMENT ON FUNCTION acemq._has_awaited_version IS
-    'internal: whether the version at which a consumer has stopped would now be checked otherwise';
-
--- The hosts call this while a consumer is stopped.  If the registration did, it would keep the
--- consumer's row locked, and would miss a consumer that stops just before its commit.
+-- Such a message is a row of acemq.dead_letter, or has stopped its consumer.  With either, the host
+-- stores what it awaits, as one of these JSON objects:
 --
--- An endpoint waits for consumer_resume(), because the deploy that registers a version runs before the
--- application's old instances have gone.
-CREATE OR REPLACE FUNCTION acemq._resume_at_known_versions(OUT is_any_waiting boolean)
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off
-AS $$
-DECLARE
-    halt record;
-    is_known boolean;
-BEGIN
-    is_any_waiting := false;
-    FOR halt IN
-        SELECT c.id, c.xmin::text AS generation, c.deploy,
-               coalesce(c.stopped ->> 'error', substring(p.error FROM '^failed at offset [0-9]+: (.*)')) AS error
-        FROM acemq.consumer c LEFT JOIN acemq.consumer_position p ON p.consumer = c.id
-        WHERE (c.stopped IS NOT NULL OR p.error IS NOT NULL) AND NOT acemq._is_endpoint(c.handler)
-    LOOP
-        is_known := acemq._has_awaited_version(halt.id, halt.deploy COLLATE "default", halt.error);
-        CONTINUE WHEN is_known IS NULL;
-        IF is_known AND EXISTS (SELECT FROM acemq.consumer c WHERE c.id = halt.id
-                                AND c.xmin::text = halt.generation FOR UPDATE SKIP LOCKED) THEN
-            UPDATE acemq.consumer SET stopped = NULL WHERE id = halt.id;
-            UPDATE acemq.consumer_position SET error = NULL WHERE consumer = halt.id;
-        ELSE
-            is_any_waiting := true;
-        END IF;
-    END LOOP;
-END $$;
-COMMENT ON FUNCTION acemq._resume_at_known_versions IS
-    'internal: ends the stops at versions that have become known, and tells whether others remain';
+--   event                              the type or routing key that the consumer defers
+--   subject, version, oldest_reader    the version that it does not know.  `tried` is the id of the
+--                                      schema that the payload did not fit, if there was one
+--
+-- The hosts poll for the end of the wait.  If a deploy ended it, that would miss the rows which
+-- commit after it.  A poll judges each object once, however many rows await it, and reads no payload.
+-- A message that is released too early is only refused again.
+
+-- ---- what a message awaits ----
 
 -- The refusal calls this with its own snapshot, so `tried` is the schema that has refused the message.
 CREATE OR REPLACE FUNCTION acemq._awaited_schema(
@@ -81,3 +24,210 @@ BEGIN
         'tried', acemq._reading_schema(consumer, deploy, subject, version, oldest_reader)));
 END $$;
 COMMENT ON FUNCTION acemq._awaited_schema IS 'internal: what a message of an unknown version awaits';
+
+CREATE OR REPLACE FUNCTION acemq._is_readable(c acemq.consumer, awaits jsonb) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+AS $$
+DECLARE
+    reading bigint;
+BEGIN
+    IF jsonb_exists(awaits, 'event') THEN
+        RETURN jsonb_exists(c.deferred, awaits ->> 'event') IS NOT TRUE;
+    END IF;
+    reading := acemq._reading_schema(
+        c.name COLLATE "default", c.deploy COLLATE "default", awaits ->> 'subject',
+        (awaits -> 'version')::integer, (awaits -> 'oldest_reader')::bigint);
+    RETURN reading IS NOT NULL AND reading IS DISTINCT FROM (awaits -> 'tried')::bigint;
+END $$;
+COMMENT ON FUNCTION acemq._is_readable IS 'internal: whether a consumer now has what a message awaits';
+
+-- ---- releasing rows ----
+
+-- Unlike a person's retry, this leaves the message its time of expiry.
+CREATE OR REPLACE FUNCTION acemq._release_row(c acemq.consumer, d acemq.dead_letter) RETURNS void
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    IF d.expires_at IS NOT NULL THEN
+        d.properties := coalesce(acemq._amqp_edit_headers(d.properties, '{}', acemq._amqp_header(
+            'x-acemq-expires-at', 'l', int8send((extract(epoch FROM d.expires_at) * 1000)::bigint))),
+            d.properties);
+    END IF;
+    IF d.lane IS NOT NULL THEN
+        PERFORM acemq._retry_in_place(d);
+    ELSE
+        DELETE FROM acemq.dead_letter WHERE id = d.id;
+        PERFORM acemq._retry_through_outbox(c, d);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._release_row IS 'internal: sends a locked row that has waited to its consumer';
+
+-- The caller has locked the consumer.  A row that is locked is being retried or discarded.
+-- A bitmap scan would collect all rows before it returns the first.
+CREATE OR REPLACE FUNCTION acemq._release_rows(c acemq.consumer, awaits text, deadline timestamptz)
+    RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+AS $$
+DECLARE
+    d acemq.dead_letter;
+    has_freed_key boolean := false;
+BEGIN
+    FOR d IN SELECT * FROM acemq.dead_letter r WHERE r.consumer_id = c.id AND r.awaits = $2
+             FOR UPDATE SKIP LOCKED
+    LOOP
+        PERFORM acemq._release_row(c, d);
+        has_freed_key := has_freed_key OR d.lane IS NOT NULL;
+        EXIT WHEN clock_timestamp() > deadline;
+    END LOOP;
+    -- The new version of the row also has the receiver list its keys again.
+    UPDATE acemq.consumer
+    SET stopped = CASE WHEN stopped ->> 'cause' IS DISTINCT FROM 'held_keys' THEN stopped END
+    WHERE id = c.id AND has_freed_key;
+END $$;
+COMMENT ON FUNCTION acemq._release_rows IS
+    'internal: releases the rows of a consumer that await the same, until the deadline if there is one';
+
+-- For consumer_resume() and test_drain().  The caller has locked the consumer.
+CREATE OR REPLACE FUNCTION acemq._release_readable(c acemq.consumer) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    awaited text;
+BEGIN
+    FOR awaited IN SELECT DISTINCT awaits FROM acemq.dead_letter
+                   WHERE consumer_id = c.id AND awaits IS NOT NULL AND c.stream_offset IS NULL
+    LOOP
+        IF acemq._is_readable(c, awaited::jsonb) THEN
+            PERFORM acemq._release_rows(c, awaited, NULL);
+        END IF;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._release_readable IS
+    'internal: releases all rows that their consumer has learnt to read';
+
+-- ---- ending stops ----
+
+-- An endpoint waits for consumer_resume(), because the deploy that registers a version runs before the
+-- application's old instances have gone.
+CREATE OR REPLACE FUNCTION acemq._awaiting_stops()
+    RETURNS TABLE (consumer acemq.consumer, generation xid, awaits jsonb) LANGUAGE sql STABLE
+AS $$
+    SELECT c, c.xmin, halt -> 'awaits'
+    FROM acemq.consumer c LEFT JOIN acemq.consumer_position p ON p.consumer = c.id,
+         acemq._stop_record(c.stopped, p.error, p.stop) halt
+    WHERE (c.stopped IS NOT NULL OR p.error IS NOT NULL) AND NOT acemq._is_endpoint(c.handler)
+      AND jsonb_exists(halt, 'awaits')
+$$;
+COMMENT ON FUNCTION acemq._awaiting_stops IS
+    'internal: the consumers that go on by themselves once they can read the message that stopped them';
+
+CREATE OR REPLACE FUNCTION acemq._end_readable_stops() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    halt record;
+BEGIN
+    FOR halt IN SELECT (consumer).id, generation FROM acemq._awaiting_stops()
+                WHERE acemq._is_readable(consumer, awaits)
+    LOOP
+        UPDATE acemq.consumer SET stopped = NULL WHERE id = (
+            SELECT id FROM acemq.consumer WHERE id = halt.id AND xmin = halt.generation
+            FOR NO KEY UPDATE SKIP LOCKED);
+        IF FOUND THEN
+            UPDATE acemq.consumer_position SET error = NULL WHERE consumer = halt.id;
+        END IF;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION acemq._end_readable_stops IS 'internal: ends the stops at messages that can now be read';
+
+-- ---- the poll ----
+
+-- The rows of a consumer that is gone wait for a successor.  An error, such as that of a user's trigger
+-- on the outbox, must not keep the host from reading its consumers.
+CREATE OR REPLACE FUNCTION acemq._try_release(consumer uuid, awaits text, deadline timestamptz)
+    RETURNS boolean LANGUAGE plpgsql
+AS $$
+DECLARE
+    c acemq.consumer;
+BEGIN
+    SELECT * INTO c FROM acemq.consumer
+    WHERE id = $1 AND stream_offset IS NULL AND NOT acemq._is_endpoint(handler);
+    IF NOT FOUND OR NOT acemq._is_readable(c, awaits::jsonb) THEN
+        RETURN false;
+    END IF;
+    SELECT * INTO c FROM acemq.consumer WHERE id = $1 FOR NO KEY UPDATE SKIP LOCKED;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    PERFORM acemq._release_rows(c, awaits, deadline);
+    RETURN true;
+EXCEPTION WHEN lock_not_available THEN
+    RETURN false;
+WHEN OTHERS THEN
+    IF SQLERRM IS DISTINCT FROM current_setting('acemq_waiting.logged', true) THEN
+        RAISE LOG 'acemq: could not release the waiting messages of consumer "%": %', c.name, SQLERRM;
+        PERFORM set_config('acemq_waiting.logged', SQLERRM, false);
+    END IF;
+    RETURN false;
+END $$;
+COMMENT ON FUNCTION acemq._try_release IS
+    'internal: _release_rows() for the poll; false if the rows still have to wait';
+
+-- This skips through the index from one awaited object to the next.  If time runs out, a setting of the
+-- session keeps the place, so that each object has its turn however many there are.
+CREATE OR REPLACE FUNCTION acemq._release_in_turn(deadline timestamptz, OUT has_more boolean)
+    LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off
+AS $$
+DECLARE
+    start constant text[] := '{00000000-0000-0000-0000-000000000000, ""}';
+    kept constant text[] := nullif(current_setting('acemq_waiting.place', true), '');
+    place text[] := coalesce(kept, start);
+    must_wrap boolean := kept IS NOT NULL;
+BEGIN
+    has_more := false;
+    LOOP
+        SELECT ARRAY[consumer_id::text, awaits] INTO place FROM acemq.dead_letter
+        WHERE awaits IS NOT NULL AND (consumer_id, awaits) > (place[1]::uuid, place[2])
+        ORDER BY consumer_id, awaits LIMIT 1;
+        IF FOUND THEN
+            has_more := acemq._try_release(place[1]::uuid, place[2], deadline) OR has_more;
+            EXIT WHEN clock_timestamp() > deadline;
+        ELSE
+            EXIT WHEN NOT must_wrap;
+            must_wrap := false;
+            place := start;
+        END IF;
+    END LOOP;
+    IF place IS DISTINCT FROM kept THEN
+        PERFORM set_config('acemq_waiting.place', coalesce(place::text, ''), false);
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._release_in_turn IS
+    'internal: releases readable rows until the deadline, and tells whether more may follow';
+
+-- The host serves all its consumers from the loop that calls this, so it works for 20 ms at most, and
+-- waits for no lock on acemq.dead_letter.  A restore brings the rows before the schemas, and fences
+-- the database.
+CREATE OR REPLACE FUNCTION acemq._poll_waiting(OUT is_any_waiting boolean, OUT is_releasing boolean)
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off SET lock_timeout = '10ms'
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+AS $$
+DECLARE
+    has_stops boolean;
+    has_rows boolean;
+BEGIN
+    is_releasing := false;
+    has_stops := EXISTS (SELECT FROM acemq._awaiting_stops());
+    IF has_stops AND NOT acemq._is_fenced() THEN
+        PERFORM acemq._end_readable_stops();
+    END IF;
+    BEGIN
+        LOCK acemq.dead_letter IN ACCESS SHARE MODE NOWAIT;
+        has_rows := EXISTS (SELECT FROM acemq.dead_letter WHERE awaits IS NOT NULL);
+    EXCEPTION WHEN lock_not_available THEN
+        has_rows := NULL;
+    END;
+    is_any_waiting := has_stops OR has_rows IS NOT FALSE;
+    IF has_rows IS TRUE AND NOT acemq._is_fenced() THEN
+        is_releasing := acemq._release_in_turn(clock_timestamp() + interval '20 ms');
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._poll_waiting IS
+    'internal: lets some messages go on that have become readable, and tells whether to call it again';

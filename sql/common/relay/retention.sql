@@ -114,6 +114,7 @@ BEGIN
     FROM (SELECT *, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS bytes_before
           FROM (SELECT id, failed_at, pg_column_size(body) + coalesce(pg_column_size(claimed_body), 0) AS size FROM acemq.dead_letter
                 WHERE failed_at BETWEEN start AND now() - retention AND lane IS NULL
+                  AND num_nonnulls(awaits) = 0
                 ORDER BY failed_at LIMIT most_rows FOR UPDATE SKIP LOCKED) expired) batch
     WHERE bytes_before < most_bytes;
     IF ids IS NOT NULL THEN

@@ -108,7 +108,7 @@ BEGIN
             IF verdict = 'accept' THEN
                 SELECT CASE WHEN SQLSTATE = 'AQ100' THEN 'reject' WHEN SQLSTATE = 'AQ010' THEN 'park'
                             WHEN SQLSTATE IN ('AQ011', '53100') THEN 'stop' ELSE 'retry' END,
-                       CASE SQLSTATE WHEN 'AQ010' THEN 'could not be decoded' END, SQLERRM, SQLSTATE INTO verdict, cause, reason, code;
+                       CASE SQLSTATE WHEN 'AQ010' THEN 'undecodable' END, SQLERRM, SQLSTATE INTO verdict, cause, reason, code;
             ELSIF SQLSTATE <> '40000' THEN
                 RAISE;
             END IF;

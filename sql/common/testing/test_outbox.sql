@@ -39,7 +39,8 @@ BEGIN
     END IF;
     PERFORM acemq._saga_try_due(substr(name, 6), queue, NULL) FROM acemq.consumer WHERE mode = 'saga';
     PERFORM acemq._state_adopt(warns => false); -- a test database is often a copy of a template
-    PERFORM acemq._resume_at_known_versions();
+    PERFORM acemq._end_readable_stops();
+    PERFORM acemq._release_readable(c) FROM acemq.consumer c WHERE NOT acemq._is_endpoint(handler);
     present := clock_timestamp();
     PERFORM acemq._test_release_all(present);
     RETURN present;

@@ -16,24 +16,26 @@ COMMENT ON FUNCTION acemq._test_endpoint_queue IS 'internal: the queue of an end
 
 -- `mark` is that of the message's key, if the key is confirmed.  As for the relay, a duplicate is one
 -- whatever else is wrong with it.
-CREATE OR REPLACE FUNCTION acemq._test_endpoint_refusal(
+CREATE OR REPLACE FUNCTION acemq._test_endpoint_cause(
     c acemq.consumer, m acemq.message, key text, type text, is_confirmed boolean, mark text)
     RETURNS text LANGUAGE plpgsql
 AS $$
 BEGIN
-    IF is_confirmed THEN
-        RETURN acemq._id_conflict(mark, type);
+    IF acemq._test_deferred_event(c, m) IS NOT NULL THEN
+        RETURN 'deferred';
+    ELSIF is_confirmed THEN
+        RETURN CASE WHEN acemq._id_conflict(mark, type) IS NOT NULL THEN acemq._conflict_cause(mark) END;
     ELSIF m.payload IS NULL AND concat(m.content_type) ~* '^[^;]*[/+]json *(;|$)'
           AND NOT jsonb_exists(m.properties, 'content_encoding') THEN
-        RETURN 'could not be decoded';
+        RETURN 'undecodable';
     END IF;
-    RETURN acemq._test_unusable(c, m, key);
+    RETURN (acemq._test_refusal(c, m, key)).cause;
 END $$;
-COMMENT ON FUNCTION acemq._test_endpoint_refusal IS
-    'internal: why acemq-relay makes a dead letter of a message without posting it; or null';
+COMMENT ON FUNCTION acemq._test_endpoint_cause IS
+    'internal: the cause for which acemq-relay makes a dead letter of a message without posting it; or null';
 
 -- Nothing tells the database what the route answers, so this takes each request for accepted.  What
--- the relay refuses by itself follows on_error, as in _test_fail().  Nothing is stored.
+-- the relay refuses by itself follows _test_policy().  Nothing is stored.
 CREATE OR REPLACE FUNCTION acemq._test_requests(consumer text, messages acemq.message[])
 RETURNS TABLE (id text, body text)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET timezone = 'UTC'
@@ -48,7 +50,8 @@ DECLARE
     marks jsonb := '{}'::jsonb; -- of the keys that the earlier requests would confirm
     lane bigint;
     held_lanes bigint[] := ARRAY[]::bigint[];
-    refusal text;
+    cause text;
+    policy record;
     failures integer := 0;
 BEGIN
     FOREACH m IN ARRAY messages LOOP
@@ -60,9 +63,9 @@ BEGIN
         SELECT v.verdict IN ('duplicate', 'reused') OR jsonb_exists(marks, own_key) AS is_confirmed,
                coalesce(v.mark, marks ->> own_key) AS mark INTO stored
         FROM acemq._key_verdicts(ARRAY[own_key], ARRAY[key_type], clock_timestamp()) v;
-        refusal := acemq._test_endpoint_refusal(c, m, own_key, key_type, stored.is_confirmed, stored.mark);
+        cause := acemq._test_endpoint_cause(c, m, own_key, key_type, stored.is_confirmed, stored.mark);
 
-        IF refusal IS NULL THEN
+        IF cause IS NULL THEN
             failures := 0;
             IF key_type IS NOT NULL THEN
                 marks := jsonb_build_object(own_key, acemq._type_mark(key_type)) || marks;
@@ -72,15 +75,14 @@ BEGIN
                 c.name, own_key, m,
                 CASE WHEN starts_with(m.content_type, 'application/vnd.acemq.avro') IS NOT TRUE
                      THEN m.payload::text END);
-        ELSIF refusal = acemq._error_text('discarded') THEN
-            CONTINUE WHEN c.on_error IS DISTINCT FROM 'hold' OR acemq._is_spent(stored.mark, key_type, m.body);
-            held_lanes := held_lanes || lane;
-        ELSIF c.on_error = 'stop' THEN
-            failures := failures + 1;
-            EXIT WHEN failures >= c.stop_after;
-        ELSIF c.on_error = 'hold' AND starts_with(m.reply_to, 'acemq.saga.') IS NOT TRUE THEN
-            EXIT WHEN lane IS NULL OR strpos(refusal, acemq._error_text('unknown_version')) > 0;
-            held_lanes := held_lanes || lane;
+        ELSE
+            policy := acemq._test_policy(c, m, lane, cause);
+            failures := failures + policy.counts::integer;
+            EXIT WHEN policy.counts AND failures >= c.stop_after;
+            -- A message that has had its turn leaves no dead letter.
+            IF policy.holds_key AND NOT (stored.is_confirmed AND acemq._is_spent(stored.mark, key_type, m.body)) THEN
+                held_lanes := held_lanes || lane;
+            END IF;
         END IF;
     END LOOP;
 END $$;

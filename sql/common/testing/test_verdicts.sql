@@ -162,28 +162,45 @@ EXCEPTION WHEN lock_not_available THEN
 END $$;
 COMMENT ON FUNCTION acemq._test_take_key IS 'internal: _record_keys() for the one message of a drain';
 
-CREATE OR REPLACE FUNCTION acemq._test_unusable(c acemq.consumer, m acemq.message, key text)
-    RETURNS text LANGUAGE plpgsql
+-- As defer() in core/verdict/attempt.c.
+CREATE OR REPLACE FUNCTION acemq._test_deferred_event(c acemq.consumer, m acemq.message) RETURNS text
+    LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT CASE WHEN jsonb_exists(c.deferred, m.type) THEN m.type
+                WHEN jsonb_exists(c.deferred, m.routing_key) THEN m.routing_key END
+$$;
+COMMENT ON FUNCTION acemq._test_deferred_event IS
+    'internal: the name under which a consumer defers a message, or null';
+
+CREATE OR REPLACE FUNCTION acemq._test_refusal(c acemq.consumer, m acemq.message, key text,
+                                               OUT cause text, OUT reason text, OUT awaits jsonb)
+    LANGUAGE plpgsql
 AS $$
 DECLARE
+    event constant text := acemq._test_deferred_event(c, m);
     checked bytea;
+    refusal acemq._refusal;
 BEGIN
-    IF key IS NULL AND c.idempotency_key ~ '(header|property|payload):' THEN
-        RETURN format('its idempotency key %s is missing', c.idempotency_key);
+    IF event IS NOT NULL THEN
+        SELECT 'deferred', format('the consumer defers the event "%s"', event),
+               jsonb_build_object('event', event) INTO cause, reason, awaits;
+    ELSIF key IS NULL AND c.idempotency_key ~ '(header|property|payload):' THEN
+        SELECT 'unusable', format('its idempotency key %s is missing', c.idempotency_key) INTO cause, reason;
     ELSIF c.mode = 'serve' AND m.reply_to IS NULL THEN
-        RETURN 'the request has no reply address';
+        SELECT 'unusable', 'the request has no reply address' INTO cause, reason;
     ELSIF m.payload IS NOT NULL AND concat(m.content_type) !~* 'vnd[.]acemq[.]avro' THEN
         checked := convert_to(m.payload::text, 'UTF8');
     ELSIF c.takes_message AND acemq._is_generic_type(m.content_type) THEN
         checked := m.body;
-    ELSE
-        RETURN NULL;
     END IF;
-    RETURN (acemq._received_refusal(c.deploy COLLATE "default", m.type, m.version, checked,
-                                    acemq._schema_envelope(m, c.name, c.mode = 'saga'))).message;
+    IF checked IS NOT NULL THEN
+        refusal := acemq._received_refusal(c.deploy COLLATE "default", m.type, m.version, checked,
+                                           acemq._schema_envelope(m, c.name, c.mode = 'saga'));
+        SELECT acemq._refusal_cause(refusal), refusal.message, refusal.awaits INTO cause, reason, awaits;
+    END IF;
 END $$;
-COMMENT ON FUNCTION acemq._test_unusable IS
-    'internal: why a consumer rejects a message that it can read, without calling its handler; or null';
+COMMENT ON FUNCTION acemq._test_refusal IS
+    'internal: why a consumer rejects a message without calling its handler; or nulls';
 
 CREATE OR REPLACE FUNCTION acemq._test_admit(row_id bigint, consumer text, m acemq.message, problem text, undecodable boolean,
                                              OUT verdict text, OUT cause text, OUT reason text)
@@ -197,6 +214,9 @@ DECLARE
 BEGIN
     IF c.skips IS NOT NULL AND jsonb_exists(c.skips, acemq._test_message_name(m)) THEN
         verdict := 'skip';
+        RETURN;
+    ELSIF acemq._test_deferred_event(c, m) IS NOT NULL THEN
+        SELECT 'reject', r.cause, r.reason INTO verdict, cause, reason FROM acemq._test_refusal(c, m, key) r;
         RETURN;
     END IF;
     -- As attempt_key_type(): the routing key that stands in for a missing type does not count.
@@ -213,18 +233,18 @@ BEGIN
     IF key_verdict = 'duplicate' THEN
         verdict := 'duplicate';
     ELSIF key_verdict = 'reused' THEN
-        SELECT 'reject', acemq._error_text('unusable') INTO verdict, cause;
+        SELECT 'reject', acemq._conflict_cause(acemq._key_marks(ARRAY[key]) ->> key) INTO verdict, cause;
     ELSIF key_verdict = 'in_progress' THEN
-        SELECT 'postpone', '5 s' INTO verdict, reason;
+        SELECT 'postpone', 'in_progress', '5 s' INTO verdict, cause, reason;
     ELSIF undecodable OR m.payload IS NULL AND NOT c.takes_message AND NOT c.takes_body THEN
-        SELECT 'park', 'could not be decoded', problem INTO verdict, cause, reason;
+        SELECT 'park', 'undecodable', problem INTO verdict, cause, reason;
     ELSE
-        reason := acemq._test_unusable(c, m, key);
-        IF reason IS NULL AND c.mode = 'step' THEN
+        SELECT r.cause, r.reason INTO cause, reason FROM acemq._test_refusal(c, m, key) r;
+        IF cause IS NULL AND c.mode = 'step' THEN
             reason := acemq._test_slip_step(row_id, c.queue, c.pipeline, c.slip_form, NULL, NULL);
+            cause := CASE WHEN reason IS NOT NULL THEN 'unusable' END;
         END IF;
-        verdict := CASE WHEN reason IS NULL THEN 'accept' ELSE 'reject' END;
-        cause := CASE WHEN reason IS NOT NULL THEN acemq._error_text('unusable') END;
+        verdict := CASE WHEN cause IS NULL THEN 'accept' ELSE 'reject' END;
     END IF;
     -- A failure of the handler rolls this back.
     IF verdict = 'accept' AND c.drain_failures IS NOT NULL THEN
@@ -254,15 +274,15 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._test_forward IS 'internal: sends the result of a handler as the reply, or to the next step of its slip';
 
--- With a `held_lane`, the dead letter holds that key.
+-- With a `held_lane`, the dead letter holds that key.  `failure` has its cause, and what it awaits.
 CREATE OR REPLACE FUNCTION acemq._test_set_aside(row_id bigint, c acemq.consumer, m acemq.message, parked boolean, error text, code text,
-                                                 held_lane bigint)
+                                                 held_lane bigint, failure jsonb)
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     properties constant bytea := acemq._test_copy_properties(row_id, m.attempt, jsonb_build_object(
         'x-acemq-error', error, 'acemq-error-code', code,
         'acemq-failed-at', to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24":"MI":"SS.MS"Z"')));
-    place constant jsonb := jsonb_strip_nulls(to_jsonb(acemq._test_place(c, m)) || jsonb_build_object(
+    place constant jsonb := jsonb_strip_nulls(failure || to_jsonb(acemq._test_place(c, m)) || jsonb_build_object(
         'lane', held_lane, 'id', CASE WHEN held_lane IS NOT NULL THEN (acemq._test_stands_for(row_id)).id END));
 BEGIN
     IF NOT acemq._dead_letter_add(c.id, CASE WHEN parked THEN 'parked' ELSE 'dead_lettered' END, m, error, code, NULL, properties,
@@ -277,7 +297,7 @@ COMMENT ON FUNCTION acemq._test_set_aside IS 'internal: keeps a dead letter as a
 -- oldest messages of a lane have the latest due time, because those behind a retry get it one by one.
 -- Attempts that were made in place begin anew.  A held message stays in its row instead.
 CREATE OR REPLACE FUNCTION acemq._test_stop(row_id bigint, c acemq.consumer, m acemq.message,
-                                            error text, code text) RETURNS void
+                                            error text, code text, failure jsonb) RETURNS void
     LANGUAGE plpgsql SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
@@ -287,7 +307,7 @@ DECLARE
     is_held constant boolean := (acemq._test_stands_for(row_id)).id IS NOT NULL;
     behind record;
 BEGIN
-    PERFORM acemq._consumer_stop(c.id, 0, jsonb_strip_nulls(jsonb_build_object(
+    PERFORM acemq._consumer_stop(c.id, 0, jsonb_strip_nulls(failure || jsonb_build_object(
         'problem', format('failed at %s: %s%s',
                           coalesce('message "' || m.id || '"', 'a message without an id'), error,
                           ' (its ordered_by value is "' || ordering_key || '")'),
@@ -309,7 +329,34 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._test_stop IS 'internal: stops the consumer of a queue before a message';
 
+-- What follows when a message gets no further attempt.  This is the one twin of give_up() in
+-- core/verdict/verdict.c, for test_drain() and test_requests().
+--
+--   counts           it counts toward stop_after, which is 1 under "on_error": "hold"
+--   holds_key        its dead letter keeps the later messages of its lane waiting
+--   awaits_release   its dead letter goes on by itself once the consumer can read it
+CREATE OR REPLACE FUNCTION acemq._test_policy(
+    c acemq.consumer, m acemq.message, lane bigint, cause text,
+    OUT counts boolean, OUT holds_key boolean, OUT awaits_release boolean)
+    LANGUAGE plpgsql STABLE
+AS $$
+DECLARE
+    -- It is never sent again, and its compensation would wait behind it.
+    is_request_of_saga constant boolean := starts_with(m.reply_to, 'acemq.saga.') IS TRUE;
+    has_order constant boolean := c.ordered_by IS NOT NULL AND acemq._test_asks_no_order(c, m) IS NOT TRUE;
+    must_be_waited_for constant boolean := (c.on_error = 'hold') IS TRUE AND has_order AND NOT is_request_of_saga;
+BEGIN
+    holds_key := must_be_waited_for AND (lane <> -1) IS TRUE;  -- that of an unknown key
+    -- A person has already decided about the original of a discarded message.
+    counts := cause <> 'discarded' AND ((c.on_error = 'stop') IS TRUE OR must_be_waited_for AND NOT holds_key);
+    awaits_release := cause IN ('unknown_version', 'deferred') AND c.mode <> 'serve'
+                      AND c.stream_offset IS NULL AND NOT is_request_of_saga
+                      AND (NOT has_order OR holds_key);
+END $$;
+COMMENT ON FUNCTION acemq._test_policy IS 'internal: what follows the last failure of a message';
+
 -- The verdict is retry, postpone (the reason is then the delay), reject, park, skip or stop.  Retries have no jitter.
+-- The cause is null if it is the usual one of the verdict.
 CREATE OR REPLACE FUNCTION acemq._test_fail(row_id bigint, consumer text, m acemq.message, present timestamptz, verdict text,
                                             cause text, reason text, code text, OUT outcome text, OUT error text)
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -319,16 +366,22 @@ DECLARE
     stands_for constant record := acemq._test_stands_for(row_id);
     lane constant bigint := CASE WHEN c.ordered_by IS NOT NULL
                                  THEN coalesce(stands_for.lane, (acemq._test_place(c, m)).lane) END;
-    -- A person has already decided about the original of such a copy.
-    is_discarded constant boolean := reason IS NOT DISTINCT FROM acemq._error_text('discarded');
     seconds float8 := 0;
+    heading text;  -- of the error, if there is no further attempt
+    awaits jsonb;
     stops boolean := false;
-    holds boolean := false;
+    counts boolean;
+    holds boolean;
+    awaits_release boolean;
 BEGIN
+    cause := coalesce(cause, CASE verdict WHEN 'retry' THEN 'failed' WHEN 'postpone' THEN 'postponed'
+                                          WHEN 'reject' THEN 'rejected' WHEN 'park' THEN 'parked' END);
     IF verdict = 'skip' THEN
-        SELECT skip ->> 'error', skip ->> 'error_code' INTO reason, code
+        SELECT skip ->> 'cause', skip ->> 'error', skip ->> 'error_code' INTO cause, reason, code
         FROM jsonb_extract_path(c.skips, acemq._test_message_name(m)) skip;
         PERFORM acemq._consumer_use_skip(c.id, acemq._test_message_name(m));
+    ELSIF cause IN ('unknown_version', 'deferred') THEN
+        awaits := (acemq._test_refusal(c, m, acemq._test_stored_key(row_id, c, m))).awaits;
     END IF;
     IF verdict = 'postpone' THEN
         SELECT split_part(reason, ' ', 1)::float8, 'the handler postponed it' INTO seconds, reason;
@@ -340,31 +393,30 @@ BEGIN
     WHILE octet_length(reason) > 900 LOOP
         reason := left(reason, -1);
     END LOOP;
-    cause := CASE WHEN verdict = 'retry' AND m.attempt >= c.max_attempts
-                  THEN format('exhausted %s attempt%s', m.attempt, CASE WHEN m.attempt > 1 THEN 's' END)
-                  WHEN verdict IN ('retry', 'postpone') AND present - acemq._test_first_due(row_id) >= c.give_up_after
-                  THEN format('exceeded the maximum message age of %s s', trim_scale(extract(epoch FROM c.give_up_after)))
-                  WHEN verdict = 'reject' THEN coalesce(cause, 'the handler rejected it')
-                  WHEN verdict = 'park' THEN coalesce(cause, 'the handler parked it') END;
-    error := concat_ws(': ', cause, reason);
-    IF cause IS NOT NULL AND c.on_error = 'stop' AND NOT is_discarded THEN
-        stops := coalesce(c.drain_failures, 0) + 1 >= c.stop_after;
+    heading := CASE WHEN verdict = 'retry' AND m.attempt >= c.max_attempts
+                    THEN format('exhausted %s attempt%s', m.attempt, CASE WHEN m.attempt > 1 THEN 's' END)
+                    WHEN verdict IN ('retry', 'postpone') AND present - acemq._test_first_due(row_id) >= c.give_up_after
+                    THEN format('exceeded the maximum message age of %s s', trim_scale(extract(epoch FROM c.give_up_after)))
+                    WHEN verdict NOT IN ('reject', 'park') THEN NULL
+                    WHEN cause IN ('rejected', 'parked') THEN format('the handler %s it', cause)
+                    WHEN cause = 'undecodable' THEN 'could not be decoded'
+                    ELSE acemq._error_text('unusable') END;
+    error := concat_ws(': ', heading, reason);
+    IF heading IS NOT NULL THEN
+        SELECT * INTO counts, holds, awaits_release FROM acemq._test_policy(c, m, lane, cause);
+        stops := counts AND coalesce(c.drain_failures, 0) + 1 >= c.stop_after;
         UPDATE acemq.consumer SET drain_failures = coalesce(drain_failures, 0) + 1
-        WHERE name = c.name AND NOT stops;
-    -- A saga's request is never sent again, and its compensation would wait behind it.
-    ELSIF cause IS NOT NULL AND c.on_error = 'hold' AND starts_with(m.reply_to, 'acemq.saga.') IS NOT TRUE THEN
-        holds := true;
-        stops := lane IS NULL AND NOT is_discarded OR strpos(reason, acemq._error_text('unknown_version')) > 0;
+        WHERE name = c.name AND counts AND NOT stops;
     END IF;
     outcome := CASE WHEN verdict = 'stop' OR stops THEN 'stopped'
-                    WHEN cause IS NULL AND verdict <> 'skip' THEN CASE verdict WHEN 'retry' THEN 'retried' ELSE 'postponed' END
+                    WHEN heading IS NULL AND verdict <> 'skip' THEN CASE verdict WHEN 'retry' THEN 'retried' ELSE 'postponed' END
                     WHEN c.on_error = 'skip' THEN 'skipped'
                     WHEN verdict = 'park' THEN 'parked'
                     WHEN verdict = 'reject' OR c.mode = 'serve' THEN 'rejected'
                     ELSE 'dead_lettered' END;
 
     IF stops AND c.stream_offset IS NULL THEN
-        PERFORM acemq._test_stop(row_id, c, m, error, code);
+        PERFORM acemq._test_stop(row_id, c, m, error, code, jsonb_build_object('cause', cause, 'awaits', awaits));
         RETURN;
     END IF;
     -- What has stopped its consumer is due just after this drain.
@@ -385,7 +437,8 @@ BEGIN
         PERFORM acemq._test_add_reply(row_id, NULL, NULL, reason);
     END IF;
     IF outcome <> 'skipped' THEN
-        PERFORM acemq._test_set_aside(row_id, c, m, verdict = 'park', error, code, CASE WHEN holds THEN lane END);
+        PERFORM acemq._test_set_aside(row_id, c, m, verdict = 'park', error, code, CASE WHEN holds THEN lane END,
+                                      jsonb_build_object('cause', cause, 'awaits', CASE WHEN awaits_release THEN awaits END));
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._test_fail IS 'internal: follows the consumer''s policy for a message whose work was rolled back';
