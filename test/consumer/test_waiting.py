@@ -8,6 +8,7 @@ from checks import await_until
 from cluster import fetch
 from consuming import (WAIT, assert_clean, await_consumer, await_effects, call, calls, consume, consumer, effects,
                        handler, publish, publish_all, role)
+from doctor import await_clean_doctor, await_finding, hint
 
 pytestmark = pytest.mark.both_installs
 
@@ -57,10 +58,16 @@ def test_an_unknown_version_holds_only_its_key_until_it_is_registered(db):
     assert ids(await_effects(db, 1)) == ["other"]
     await_waiting(db, 1)
     assert consumer(db)["state"] == "consuming"
+    for check in "dead letters", "held keys":
+        await_finding(db, check)
+        assert hint(db, check) == (
+            'Messages wait because consumer "q" could not read version 2 of "paid".  Deploy the release whose file '
+            "registers that version.  They then go on by themselves, so do not discard or skip them.")
 
     register(db, 2)
     assert ids(await_effects(db, 3)) == ["other", "new", "behind"]
     assert calls(db) == 3
+    await_clean_doctor(db)
     assert_clean(db)
 
 
@@ -232,3 +239,43 @@ def test_a_release_ends_the_stop_at_too_many_keys(db):
     register(db, 2)
     await_until(lambda: db.value("SELECT count(*) FROM effects") == 10_500, 200)
     assert_clean(db)
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("options", [
+    {"on_error": "stop"},
+    pytest.param({"stream_offset": "first"}, marks=pytest.mark.extension_only("the plain SQL install has no stream readers"))])
+def test_a_stop_at_a_deferred_event_ends_with_the_deferral(db, options):
+    db.vhost.declare("q", **({"x_queue_type": "stream"} if "stream_offset" in options else {}))
+    definition = "q", "q", handler(db), json.dumps(options)
+    call(db, "consumer_define", *definition)
+    call(db, "consumer_defer", "q", "paid")
+    await_consumer(db, state="consuming")
+    publish_all(db, [paid("first", 1), paid("second", 1)])
+    await_consumer(db, state="stopped")
+    assert hint(db, "consumers").startswith('Messages wait because consumer "q" defers "paid".')
+    call(db, "consumer_define", *definition)
+    assert ids(await_effects(db, 2)) == ["first", "second"]
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("options", [{}, {"ordered_by": "payload:order"}])
+def test_a_consumer_that_is_dropped_and_defined_again_gets_what_has_waited(db, options):
+    consume(db, dead_letters="table", **options)
+    publish_all(db, [paid("new", 2)])
+    await_waiting(db, 1)
+    call(db, "consumer_drop", "q")
+    register(db, 2)
+    consume(db, dead_letters="table", **options)
+    assert ids(await_effects(db, 1)) == ["new"]
+
+
+@pytest.mark.long_only
+def test_the_doctor_also_names_the_rows_that_need_a_person(db):
+    consume(db, dead_letters="table")
+    publish_all(db, [paid("new", 2), ({}, paid("bad", 1)[1])])
+    await_consumer(db, rejected=2)
+    assert "registers that version" in hint(db, "dead letters") and "need a person" in hint(db, "dead letters")
+    register(db, 2)
+    assert ids(await_effects(db, 1)) == ["new"]
+    assert hint(db, "dead letters").startswith("See their errors")

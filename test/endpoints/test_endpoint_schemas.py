@@ -5,6 +5,7 @@ import json
 import pytest
 
 from consuming import await_consumer, call, publish
+from doctor import hint
 from endpoint_app import ROLE, define
 
 pytestmark = pytest.mark.both_installs
@@ -39,24 +40,33 @@ def test_unlabelled_json_that_does_not_parse_is_not_posted(db, app, relay):
 
 
 def test_an_endpoint_gets_nothing_that_only_another_release_could_read(db, app, relay):
-    def release(keys, *schemas):
+    def release(keys, *schemas, deferred=()):
         db.sql("SELECT acemq.deploy_begin(), acemq.declare_exchange('e'), acemq.declare_queue('q', 'classic');"
                "SELECT acemq.bind('q', 'e', key) FROM unnest(%s) key;"
                "SELECT acemq.schema_register_as(s ->> 0, (s ->> 1)::integer, 'json-schema', s ->> 2)"
                " FROM jsonb_array_elements(%s) s;"
-               "SELECT acemq.consumer_define('q', 'q', 'acemq.endpoint', %s), acemq.deploy_end()",
-               (keys, json.dumps(schemas), json.dumps({"run_as": ROLE, "dead_letters": "table"})))
+               "SELECT acemq.consumer_define('q', 'q', 'acemq.endpoint', %s);"
+               "SELECT acemq.consumer_defer('q', event) FROM unnest(%s::text[]) event; SELECT acemq.deploy_end()",
+               (keys, json.dumps(schemas), json.dumps({"run_as": ROLE, "dead_letters": "table"}), list(deferred)))
 
     cents, euros = {"required": ["cents"]}, {"required": ["euros"]}
     keys = ["paid", "refunded", "paid.v2"]
     release(keys[:2])
     release(keys, ("paid", 1, cents), ("paid", 2, euros), ("refunded", 1, cents), ("refunded", 2, euros),
             ("paid.v2", 1, euros))
-    release(keys, ("refunded", 2, euros))
+    release(keys, ("refunded", 2, euros), deferred=["paid", "paid.v2"])
     await_consumer(db, state="consuming")
     db.sql("SELECT acemq.topology_wait('1 min')")
     for key, version, field in [("paid", 1, "cents"), ("paid", 2, "euros"), ("refunded", 1, "cents"),
                                 ("refunded", 2, "euros"), ("paid.v2", 1, "euros")]:
         publish(db, {field: 1}, key, "e", message_id=f"{key} {version}", headers={"x-acemq-version": version})
-    await_consumer(db, acked=2, rejected=3)
-    assert sorted(message["id"] for message in app.accepted) == ["paid 1", "refunded 2"]
+    await_consumer(db, acked=1, rejected=4)
+    assert [message["id"] for message in app.accepted] == ["refunded 2"]
+    assert hint(db, "dead letters").endswith("have gone, run SELECT acemq.consumer_resume('q');")
+
+    release(keys, ("paid", 1, cents), ("paid", 2, euros), ("refunded", 1, cents), ("refunded", 2, euros),
+            ("paid.v2", 1, euros))
+    db.sql("SELECT acemq._poll_waiting()")
+    assert db.value("SELECT count(*) FROM acemq.dead_letters WHERE awaits_release") == 4
+    call(db, "consumer_resume", "q")
+    await_consumer(db, acked=5)

@@ -97,7 +97,8 @@ def messages(rng, exchanges, count):
 
 def outcome(db):
     rows = db.sql("""SELECT effect::text FROM seen UNION ALL
-                     SELECT jsonb_build_array(consumer, kind, message_id, attempts, error, error_code, payload)::text
+                     SELECT jsonb_build_array(consumer, kind, message_id, attempts, cause, error, error_code,
+                                              payload)::text
                      FROM acemq.dead_letters""")
     return collections.Counter(row for (row,) in rows)
 
@@ -143,7 +144,7 @@ def test_a_drain_has_the_effects_of_a_broker(db, cluster, seed):
 HELD = """
     SELECT (SELECT jsonb_object_agg(key, effects) FROM (
                 SELECT effect -> 9 ->> 'k' AS key, jsonb_agg(effect ORDER BY n) AS effects FROM seen GROUP BY 1) keys),
-           ARRAY(SELECT (message_id, kind, ordering_key, held, attempts, error)::text
+           ARRAY(SELECT (message_id, kind, ordering_key, held, attempts, cause, awaits_release, error)::text
                  FROM acemq.dead_letters ORDER BY 1),
            ARRAY(SELECT (message_id, attempts, due_at IS NULL)::text
                  FROM acemq.held_messages ORDER BY ordering_key, id)"""
@@ -185,3 +186,31 @@ def test_a_drain_holds_the_keys_that_a_consumer_holds(db, cluster, seed):
                 await_until(lambda: is_idle(db) and db.sql(HELD) == expected, WAIT,
                             lambda: {"drain": expected, "broker": db.sql(HELD)}, 0.1)
         assert expected[0][0] and expected[0][1]
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("seed, options", list(enumerate([
+    {"ordered_by": "payload:k"},
+    {"ordered_by": "payload:k", "on_error": "dead_letter", "dead_letters": "table"}])))
+@pytest.mark.compares_installs
+def test_a_drain_defers_what_a_consumer_defers(db, cluster, seed, options):
+    """Each wave defers other types, and then has new messages.  The last one defers none."""
+    rng = random.Random(seed)
+    with cluster.database("twin") as extension, managed.plain_database(cluster, "plain_twin") as plain:
+        for database in (db, extension, plain):
+            database.sql(SCHEMA + "ALTER TABLE seen ADD n serial; SELECT acemq.declare_queue('q', 'classic')")
+        for wave in range(5):
+            define = f"SELECT acemq.consumer_define('q', 'q', 'act', '{json.dumps(options)}');" + "".join(
+                f"SELECT acemq.consumer_defer('q', '{name}');" for name in rng.sample("abc", 1 if wave < 4 else 0))
+            sends = "".join(f"""SELECT acemq.outbox_add('', 'q', '{{"k": {rng.randrange(4)}}}', ordering_key => 'k',
+                                    message_id => 'm{wave}{n}', type => '{rng.choice("abc")}');""" for n in range(8))
+            for step in define, sends:
+                for database in (db, extension, plain):
+                    database.sql(step)
+                    while database is not db and database.sql("SELECT 1 FROM acemq.test_drain()"):
+                        pass
+                expected = extension.sql(HELD)
+                assert plain.sql(HELD) == expected
+                await_until(lambda: is_idle(db) and db.sql(HELD) == expected, WAIT,
+                            lambda: {"drain": expected, "broker": db.sql(HELD)}, 0.1)
+        assert (db.value("SELECT count(*) FROM seen") == 40) == (options.get("on_error") != "dead_letter")

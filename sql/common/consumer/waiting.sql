@@ -139,17 +139,42 @@ COMMENT ON FUNCTION acemq._end_readable_stops IS 'internal: ends the stops at me
 
 -- ---- the poll ----
 
--- The rows of a consumer that is gone wait for a successor.  An error, such as that of a user's trigger
--- on the outbox, must not keep the host from reading its consumers.
+-- A deploy gives the rows of a removed consumer to its successor, and _held_adopt() takes those with a
+-- lane.  The others are for a consumer that was dropped and defined again.
+CREATE OR REPLACE FUNCTION acemq._adopt_waiting(former uuid, awaits text) RETURNS void
+    LANGUAGE plpgsql
+AS $$
+DECLARE
+    heir uuid;
+BEGIN
+    SELECT c.id INTO heir
+    FROM (SELECT r.consumer, r.run_as, r.queue FROM acemq.dead_letter r
+          WHERE r.consumer_id = former AND r.awaits = $2 LIMIT 1) d
+    JOIN acemq.consumer c ON c.name = d.consumer AND c.run_as = d.run_as AND c.queue = d.queue;
+    IF FOUND THEN
+        UPDATE acemq.dead_letter SET consumer_id = heir WHERE id = ANY (ARRAY(
+            SELECT r.id FROM acemq.dead_letter r
+            WHERE r.consumer_id = former AND r.awaits = $2 AND num_nonnulls(r.lane) = 0
+            LIMIT 200 FOR UPDATE SKIP LOCKED));
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._adopt_waiting IS
+    'internal: gives some waiting rows of a dropped consumer to the one that has its name, role and queue';
+
+-- An error, such as that of a user's trigger on the outbox, must not keep the host from reading its
+-- consumers.
 CREATE OR REPLACE FUNCTION acemq._try_release(consumer uuid, awaits text, deadline timestamptz)
     RETURNS boolean LANGUAGE plpgsql
 AS $$
 DECLARE
     c acemq.consumer;
 BEGIN
-    SELECT * INTO c FROM acemq.consumer
-    WHERE id = $1 AND stream_offset IS NULL AND NOT acemq._is_endpoint(handler);
-    IF NOT FOUND OR NOT acemq._is_readable(c, awaits::jsonb) THEN
+    SELECT * INTO c FROM acemq.consumer WHERE id = $1;
+    IF NOT FOUND THEN
+        PERFORM acemq._adopt_waiting(consumer, awaits);
+        RETURN false;
+    ELSIF c.stream_offset IS NOT NULL OR acemq._is_endpoint(c.handler)
+          OR NOT acemq._is_readable(c, awaits::jsonb) THEN
         RETURN false;
     END IF;
     SELECT * INTO c FROM acemq.consumer WHERE id = $1 FOR NO KEY UPDATE SKIP LOCKED;

@@ -2,9 +2,9 @@
 -- leaves out the requests that a responder has refused, because their callers have had an answer,
 -- and those that are known to have expired, because their callers have had a timeout.
 
-CREATE OR REPLACE FUNCTION acemq._is_expired_step(error text, headers jsonb) RETURNS boolean
+CREATE OR REPLACE FUNCTION acemq._is_expired_step(cause text, error text, headers jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE AS $$
-    SELECT (error = acemq._error_text('unusable') || ': ' || acemq._error_text('expired')
+    SELECT (acemq._cause(cause, error) = 'expired'
             AND starts_with(headers ->> 'acemq-reply-to', 'acemq.saga.')) IS TRUE
 $$;
 COMMENT ON FUNCTION acemq._is_expired_step IS
@@ -29,7 +29,7 @@ AS $$
                           WHERE CASE WHEN (kind = 'dead_lettered' AND acemq._is_refusal(error_code))
                                           IS NOT TRUE THEN consumer END = name
                             AND kind IN ('dead_lettered', 'parked')
-                            AND NOT acemq._is_expired_step(error, headers)
+                            AND NOT acemq._is_expired_step(cause, error, headers)
                           LIMIT 1000) faults)
                 ELSE (SELECT count(*) FROM (
                           SELECT FROM acemq.dead_letter
@@ -124,16 +124,16 @@ BEGIN
         RETURN;
     END IF;
     RETURN QUERY
-    WITH waiting (finding, rows_hint, queue, letters) AS (
+    WITH waiting (finding, consumer, rows_hint, queue, letters) AS (
         SELECT format('consumer "%s" has %s%s in acemq.dead_letters',
                       name, CASE WHEN letters = 1000 THEN 'at least ' END, letters),
-               acemq._dead_rows_hint(name, mode, ordered_by IS NOT NULL, stream_offset IS NOT NULL),
+               name, acemq._dead_rows_hint(name, mode, ordered_by IS NOT NULL, stream_offset IS NOT NULL),
                NULL, letters
         FROM jsonb_to_recordset(counts)
              AS (name text, mode text, ordered_by text, stream_offset text, letters integer)
         WHERE letters > 0
         UNION ALL
-        SELECT format('queue "%s" holds %s', queue, max(value)), NULL, queue, max(value)
+        SELECT format('queue "%s" holds %s', queue, max(value)), NULL, NULL, queue, max(value)
         FROM acemq._queue_metrics(), jsonb_extract_path_text(labels, 'queue') AS queue
         WHERE queue ~ '.[.](dlq|parked)$' AND value > 0
         GROUP BY queue HAVING NOT bool_or(name = 'acemq.queue.refused.messages')),
@@ -141,7 +141,8 @@ BEGIN
     SELECT 'dead letters', count(*) = 0,
            acemq._findings_in('acemq.dead_letters and acemq.queues', count(*),
                               'with dead or parked messages', (SELECT finding FROM worst)),
-           (SELECT coalesce(rows_hint, acemq._dead_queue_hint(queue)) FROM worst)
+           (SELECT CASE WHEN consumer IS NULL THEN acemq._dead_queue_hint(queue)
+                        ELSE acemq._with_release_hint(consumer, rows_hint) END FROM worst)
     FROM waiting;
 END $$;
 COMMENT ON FUNCTION acemq._check_dead_letters IS 'internal: checks that no dead or parked message waits';

@@ -62,7 +62,8 @@ BEGIN
         acemq._findings_in('acemq.consumers', coalesce(worst.count, 0), 'with a held key',
                            format('consumer "%s": %s', worst.name, worst.problem)),
         CASE WHEN worst.name IS NOT NULL
-             THEN acemq._held_keys_hint(worst.name, acemq._is_endpoint(worst.handler), worst.paused) END;
+             THEN acemq._with_release_hint(worst.name, acemq._held_keys_hint(
+                      worst.name, acemq._is_endpoint(worst.handler), worst.paused)) END;
 
     RETURN QUERY SELECT 'stranded messages', stranded.count = 0,
         acemq._findings_in('acemq.held_messages', stranded.count, 'with held messages and no consumer',
