@@ -22,7 +22,8 @@ static SavedPlan select_consumers = {
     "SELECT c.id::uuid, c.xmin,"
     " hashtextextended(ROW(q.name, r.oid, c.ordered_by, p.epoch)::text, 0),"
     " c.name::text, q.name, r.oid, c.paused IS TRUE,"
-    " GREATEST(c.concurrency, 1)::int8, GREATEST(c.prefetch, 1)::int8,"
+    " GREATEST(c.concurrency, 1)::int8,"
+    " GREATEST(acemq._subscription_prefetch(c.prefetch::int8, c.concurrency::int8, c.ordered_by::text), 1)::int8,"
     " CASE c.mode WHEN 'saga' THEN 'saga_token' ELSE c.ordered_by::text END," /* no timeout overtakes its reply */
     " c.stream_offset IS NOT NULL, COALESCE(p.epoch, 0), COALESCE(p.handled, -1), COALESCE(p.fingerprint, 0),"
     " p.start, p.error IS NOT NULL OR c.stopped IS NOT NULL,"
@@ -34,7 +35,7 @@ static SavedPlan select_consumers = {
     "   WHERE c.mode = 'saga' AND c.name = 'saga:' || s.name" /* a local step has its own timeout */
     "   AND 'string' IN (jsonb_typeof(step -> 'action'), jsonb_typeof(step -> 'compensation'))))::int8,"
     " c.moving_from[1] IS NOT NULL, (c.on_error IN ('stop', 'hold')) IS TRUE, c.idempotency_key::text,"
-    " c.idempotency_scope::text"
+    " c.idempotency_scope::text, (c.on_error = 'hold') IS TRUE"
     " FROM acemq.consumer c CROSS JOIN COALESCE(c.moving_from[1]::text, c.queue::text) q (name)"
     " LEFT JOIN acemq.consumer_position p ON p.consumer = c.id"
     " LEFT JOIN pg_roles r ON r.rolname = c.run_as"
@@ -65,7 +66,8 @@ enum
 	COL_MOVING,
 	COL_STOPS,
 	COL_KEY,
-	COL_SCOPE
+	COL_SCOPE,
+	COL_HOLDS
 };
 
 /* Not added with the consumer's row, because a restored dump brings its own. */
@@ -127,6 +129,7 @@ read_row(uint64 row, ConsumerSpec *definition)
 	definition->position.fingerprint = (uint64) spi_int64(row, COL_FINGERPRINT);
 	read_text(row, COL_START, definition->position.start, sizeof(definition->position.start));
 	definition->stops = spi_bool(row, COL_STOPS);
+	definition->holds = spi_bool(row, COL_HOLDS);
 	definition->halted = spi_bool(row, COL_HALTED);
 	read_text(row, COL_PROBLEM, definition->problem, sizeof(definition->problem));
 }

@@ -39,7 +39,7 @@ typedef struct ConsumerSpec
 	bool standby;   /* it is ordered, and another process serves it */
 	bool took_over; /* from such a process, which may still hold messages */
 	int concurrency;
-	int prefetch;
+	int prefetch; /* of each subscription */
 	int64 timeout_ms;
 	int batch_size;       /* the most messages in one transaction */
 	bool long_rounds;     /* acemq-relay serves it with shared transactions */
@@ -51,7 +51,8 @@ typedef struct ConsumerSpec
 	bool is_stream;
 	StreamPosition position;
 	bool stops;                  /* instead of giving up on a message, unless that can hold its key */
-	bool halted;                 /* it has done so, until it is resumed */
+	bool holds;                  /* it stops only at a message that must keep an order */
+	bool halted;                 /* it has stopped, until it is resumed */
 	char problem[CONSUMER_TEXT]; /* why it cannot start, or "" */
 } ConsumerSpec;
 

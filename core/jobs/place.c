@@ -69,8 +69,14 @@ put_binary(StringInfo json, StringInfo bytes, const char *name, WireBytes value)
 void
 place_put_ordering_key(StringInfo json, const Selector *ordered_by, const Received *message)
 {
-	if (ordered_by != NULL)
-		put_if_any(json, "ordering_key", selector_describe(ordered_by, message));
+	const char *key = ordered_by != NULL ? selector_describe(ordered_by, message) : NULL;
+
+	/* put_text() would leave out an empty key. */
+	if (key != NULL)
+	{
+		put(json, "ordering_key", "");
+		json_text_quote(json, key);
+	}
 }
 
 void

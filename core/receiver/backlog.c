@@ -189,6 +189,12 @@ backlog_dispatch(Backlog *backlog, Borrower *borrower, JobStamp stamp, StepClock
 	}
 }
 
+int
+backlog_count_key(const Delivery *delivery)
+{
+	return delivery->key != NULL ? delivery->key->deliveries : 0;
+}
+
 Size
 backlog_bytes(const Backlog *backlog)
 {
@@ -264,23 +270,6 @@ backlog_most_returns(Backlog *backlog)
 		dlist_foreach (iter, &backlog->deliveries)
 			most = Max(most, dlist_container(Delivery, backlog_node, iter.cur)->returns);
 	return most;
-}
-
-bool
-backlog_has_irreplaceable(Backlog *backlog, int min_returns)
-{
-	dlist_iter iter;
-
-	if (backlog->redelivered == 0)
-		return false;
-	dlist_foreach (iter, &backlog->deliveries)
-	{
-		Delivery *delivery = dlist_container(Delivery, backlog_node, iter.cur);
-
-		if (delivery->irreplaceable && delivery->returns >= min_returns)
-			return true;
-	}
-	return false;
 }
 
 Delivery **

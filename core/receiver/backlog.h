@@ -36,6 +36,8 @@ typedef struct JobStamp
 /* Assign to handler processes what may run.  It ignores the deliveries with is_held. */
 extern void backlog_dispatch(Backlog *backlog, Borrower *borrower, JobStamp stamp, StepClock *clock);
 
+/* How many deliveries have the key of this one. */
+extern int backlog_count_key(const Delivery *delivery);
 extern Size backlog_bytes(const Backlog *backlog);
 /* Count a JOB_CANNOT_WORK of this delivery; how many it has had. */
 extern int backlog_count_stop(Backlog *backlog, Delivery *delivery);
@@ -50,7 +52,5 @@ extern TimestampTz backlog_repeated_since(Backlog *backlog);
 /* The highest Delivery.returns, or -1; the deliveries with at least so many that no process has. */
 extern int backlog_most_returns(Backlog *backlog);
 extern Delivery **backlog_returned(Backlog *backlog, int min_returns, int *count);
-/* Has any delivery so many returns and Delivery.irreplaceable? */
-extern bool backlog_has_irreplaceable(Backlog *backlog, int min_returns);
 
 #endif /* ACEMQ_BACKLOG_H */

@@ -59,6 +59,10 @@
 /* A row cannot reach its queue's delivery limit.  A message that crashes its process is parked before this. */
 #define RETURNS_TO_STORE 8
 
+/* Half of the shortest consumer_timeout that RabbitMQ supports. */
+#define SLOW_KEY_MS   30000
+#define SLOW_CHECK_MS 1000
+
 /* RabbitMQ takes back a delivery that is unacknowledged for 30 minutes, and would do so until its limit. */
 #define MAX_STUCK_MS   600000
 #define TRIAL_EVERY_MS 60000
@@ -105,6 +109,7 @@ struct Held
 	bool must_mark; /* Delivery.is_held is set for some, or may have to be */
 	uint32 search;
 	TimestampTz rest_until; /* after a failure of the store */
+	TimestampTz slow_at;    /* see hold_slow() */
 	TimestampTz stuck_at;   /* see held_is_stuck() */
 
 	dlist_head loaded; /* by Delivery.subscription_node */
@@ -769,6 +774,18 @@ fetch(Held *held, StepClock *clock)
 
 /* ---- into the table ---- */
 
+/* Have the deliveries of a key become rows, although none has failed. */
+static void
+store_key(Held *held, uint64 lane)
+{
+	HeldKey *key = find_key(held, lane);
+
+	if (key != NULL)
+		key->is_ending = false;
+	else if (lane != BACKLOG_NO_KEY)
+		hold_key(held, lane)->awaits_rows = true;
+}
+
 /* Hold the keys of the deliveries that have returned to their queue too often. */
 static void
 hold_returned(Held *held)
@@ -777,15 +794,28 @@ hold_returned(Held *held)
 	Delivery **returned = backlog_returned(held->backlog, RETURNS_TO_STORE, &count);
 
 	for (int i = 0; i < count; i++)
-	{
-		uint64 lane = returned[i]->job.lane;
-		HeldKey *key = find_key(held, lane);
+		store_key(held, returned[i]->job.lane);
+}
 
-		if (key != NULL)
-			key->is_ending = false;
-		else if (lane != BACKLOG_NO_KEY)
-			hold_key(held, lane)->awaits_rows = true;
-	}
+/*
+ * The default order has a prefetch for each process, but one process handles all messages of a key.  If a
+ * key has more than that process's share and is slow, the broker would take them back before their turn.
+ */
+static void
+hold_slow(Held *held, StepClock *clock)
+{
+	const ConsumerSpec *definition = held->definition;
+	TimestampTz long_ago = TimestampTzPlusMilliseconds(clock->now, -SLOW_KEY_MS);
+
+	if (clock->now < held->slow_at || !selector_is_default_order(definition->ordered_by) ||
+	    backlog_has_stopped(held->backlog))
+		return;
+	held->slow_at = TimestampTzPlusMilliseconds(clock->now, SLOW_CHECK_MS);
+	for (Delivery *delivery = backlog_next(held->backlog, NULL); delivery != NULL;
+	     delivery = backlog_next(held->backlog, delivery))
+		if (delivery->job.row == 0 && delivery->process == NULL && delivery->job.received_at < long_ago &&
+		    backlog_count_key(delivery) > definition->prefetch / definition->concurrency)
+			store_key(held, delivery->job.lane);
 }
 
 /* Choose the deliveries of held keys, in their order.  One that must stay keeps the later ones of its key back. */
@@ -925,6 +955,7 @@ held_step(Held *held, StepClock *clock)
 	if (held->count > 0 && step_reached(clock, held->rest_until))
 		fetch(held, clock);
 	hold_returned(held);
+	hold_slow(held, clock);
 	if (held->must_mark)
 		mark_deliveries(held, clock);
 	if (held->must_mark && step_reached(clock, held->rest_until))

@@ -69,7 +69,7 @@ pacing_limit(Pacing *pacing, const ConsumerSpec *definition, JobHeader *job)
 	if (crashes_of(crashes_batch_fingerprint(&definition->id)) > 0)
 	{
 		crashes_forget(crashes_batch_fingerprint(&definition->id));
-		pacing->suspects = definition->prefetch * definition->concurrency;
+		pacing->suspects = definition->prefetch * (definition->keeps_order ? 1 : definition->concurrency);
 	}
 	if (pacing->suspects > 0 || crashes_of(job->fingerprint) > 0)
 		job->batch_limit = 1;

@@ -49,6 +49,28 @@ typedef struct Batch
 	bool halts; /* the consumer */
 } Batch;
 
+/* What a message has asked for counts only under the ordered_by that has read it. */
+static bool
+is_in_order(const ConsumerSpec *definition, const Delivery *delivery)
+{
+	return definition->keeps_order &&
+	       !(delivery->job.asks_no_order && delivery->job.lane_rule == definition->lane_rule);
+}
+
+/* A copy joins the end of the queue, which must cost the message neither its order nor a property. */
+static bool
+may_rejoin_queue(const ConsumerSpec *definition, const Delivery *delivery)
+{
+	return !is_in_order(definition, delivery) && !delivery->irreplaceable;
+}
+
+/* Must the later messages wait if this one is parked? */
+static bool
+parking_halts(const ConsumerSpec *definition, const Delivery *delivery)
+{
+	return definition->stops && (!definition->holds || is_in_order(definition, delivery));
+}
+
 /* ---- keeping messages ---- */
 
 void
@@ -78,8 +100,12 @@ redelivery_holds_through_stop(Redelivery *redelivery, Backlog *backlog, bool has
 static bool
 cannot_replace(Backlog *backlog, const ConsumerSpec *definition, int returns)
 {
-	return definition->keeps_order ? backlog_most_returns(backlog) >= returns
-	                               : backlog_has_irreplaceable(backlog, returns);
+	if (backlog_most_returns(backlog) < returns)
+		return false;
+	for (Delivery *delivery = backlog_next(backlog, NULL); delivery != NULL; delivery = backlog_next(backlog, delivery))
+		if (delivery->returns >= returns && !may_rejoin_queue(definition, delivery))
+			return true;
+	return false;
 }
 
 bool
@@ -98,13 +124,6 @@ redelivery_holds_through_resize(Backlog *backlog, const ConsumerSpec *definition
 }
 
 /* ---- replacing messages by copies ---- */
-
-/* A copy joins the end of the queue, which must cost the message neither its order nor a property. */
-static bool
-may_rejoin_queue(const ConsumerSpec *definition, const Delivery *delivery)
-{
-	return !definition->keeps_order && !delivery->irreplaceable;
-}
 
 /* Add the copy of one delivery to the outbox. */
 static void
@@ -172,7 +191,7 @@ choose(Backlog *backlog, const ConsumerSpec *definition, bool draining)
 		    (may_rejoin_queue(definition, delivery) || is_last_chance(delivery)))
 		{
 			batch.deliveries[batch.count++] = delivery;
-			batch.halts |= definition->stops && !may_rejoin_queue(definition, delivery);
+			batch.halts |= !may_rejoin_queue(definition, delivery) && parking_halts(definition, delivery);
 			bytes += delivery->size;
 		}
 	}

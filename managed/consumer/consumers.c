@@ -182,6 +182,7 @@ read_spec(const WireTable *row, const Definition *handler, ConsumerSpec *spec)
 	    .process_kind = handler->is_endpoint ? PROCESS_CALLER : PROCESS_HANDLER,
 	    .paused = int_of(row, "paused"),
 	    .stops = handler->on_error != ON_ERROR_DEAD_LETTER,
+	    .holds = handler->on_error == ON_ERROR_HOLD,
 	    .halted = int_of(row, "halted"),
 	    .standby = int_of(row, "standby"),
 	    .took_over = int_of(row, "took_over"),

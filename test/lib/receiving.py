@@ -116,3 +116,16 @@ def own_server(broker, **settings):
                 yield db
     finally:
         broker.delete_vhost(vhost)
+
+
+@contextlib.contextmanager
+def consumer_timeout(broker, milliseconds):
+    saved = {name: broker.eval(f"application:get_env(rabbit, {name}, 60000)")
+             for name in ("consumer_timeout", "channel_tick_interval")}
+    broker.eval(f"application:set_env(rabbit, consumer_timeout, {milliseconds}),"
+                " application:set_env(rabbit, channel_tick_interval, 100)")
+    try:
+        yield
+    finally:
+        for name, value in saved.items():
+            broker.eval(f"application:set_env(rabbit, {name}, {value})")

@@ -11,7 +11,7 @@ from checks import await_until
 from cluster import fetch
 from consuming import (WAIT, absorbed, await_consumer, await_lock_wait, call, calls, consume, consumer, effects,
                        publish, publish_all, publish_numbers)
-from receiving import eventually
+from receiving import consumer_timeout, eventually
 
 
 def define_batches(db, code, **options):
@@ -101,19 +101,6 @@ def test_a_pause_that_waits_for_an_endless_call_is_reported(db):
         await_consumer(db, problem="no progress for more than 11 s; "
                                    f"its handler is blocked by process {session.get_backend_pid()}")
     await_consumer(db, state="paused", problem=None, acked=1)
-
-
-@contextlib.contextmanager
-def consumer_timeout(broker, milliseconds):
-    saved = {name: broker.eval(f"application:get_env(rabbit, {name}, 60000)")
-             for name in ("consumer_timeout", "channel_tick_interval")}
-    broker.eval(f"application:set_env(rabbit, consumer_timeout, {milliseconds}),"
-                " application:set_env(rabbit, channel_tick_interval, 100)")
-    try:
-        yield
-    finally:
-        for name, value in saved.items():
-            broker.eval(f"application:set_env(rabbit, {name}, {value})")
 
 
 @pytest.mark.long_only

@@ -89,7 +89,10 @@ BEGIN
                'retry_delay_max', acemq._microseconds(c.retry_delay_max),
                'standby', c.ordered_by IS NOT NULL AND l.process IS DISTINCT FROM $1
                           AND misfit IS NULL,
-               'took_over', l.took_over, 'halted', c.stopped IS NOT NULL,
+               -- The default order must not stop a queue that other clients share.
+               'took_over', l.took_over AND NOT acemq._has_default_order(c),
+               'prefetch', acemq._subscription_prefetch(c.prefetch, c.concurrency, c.ordered_by),
+               'halted', c.stopped IS NOT NULL,
                'problem', CASE
                    WHEN misfit IS NOT NULL THEN misfit
                    WHEN c.stopped IS NOT NULL THEN c.stopped ->> 'problem'

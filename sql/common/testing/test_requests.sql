@@ -56,7 +56,12 @@ DECLARE
 BEGIN
     FOREACH m IN ARRAY messages LOOP
         lane := (acemq._test_place(c, m)).lane;
-        CONTINUE WHEN lane = ANY (held_lanes) OR acemq._test_key_waits(c, m);
+        -- A message whose key is unknown waits for all keys, and all later ones wait behind it.
+        IF lane = ANY (held_lanes) OR acemq._test_key_waits(c, m)
+           OR lane = -1 AND held_lanes <> '{}' OR lane IS NOT NULL AND -1 = ANY (held_lanes) THEN
+            held_lanes := array_remove(held_lanes, lane) || lane;
+            CONTINUE;
+        END IF;
 
         own_key := acemq._scoped_key(c.idempotency_scope, acemq._selected_key(c.idempotency_key, m));
         key_type := CASE WHEN c.idempotency_key = 'id' AND m.properties ->> 'type' <> '' THEN m.type END;
@@ -80,7 +85,8 @@ BEGIN
             failures := failures + policy.counts::integer;
             EXIT WHEN policy.counts AND failures >= c.stop_after;
             -- A message that has had its turn leaves no dead letter.
-            IF policy.holds_key AND NOT (stored.is_confirmed AND acemq._is_spent(stored.mark, key_type, m.body)) THEN
+            IF policy.holds_key
+               AND (stored.is_confirmed AND acemq._is_spent(stored.mark, key_type, m.body)) IS NOT TRUE THEN
                 held_lanes := held_lanes || lane;
             END IF;
         END IF;

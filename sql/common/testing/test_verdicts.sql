@@ -4,7 +4,7 @@
 CREATE OR REPLACE FUNCTION acemq._test_lane(c acemq.consumer, m acemq.message) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
     RETURN 'acemq.test ' || c.id || ' ' || CASE WHEN c.stream_offset IS NOT NULL THEN 'stream'
-                                                ELSE hashtextextended(acemq._selected_key(c.ordered_by, m), 0)::text END;
+                                                ELSE (acemq._test_place(c, m)).lane::text END;
 END $$;
 COMMENT ON FUNCTION acemq._test_lane IS 'internal: names the messages that must keep their order with this one; null if none must';
 
@@ -54,7 +54,7 @@ BEGIN
     END IF;
     IF held_until IS NOT NULL THEN
         PERFORM acemq._test_add_copy(row_id, c.queue, acemq._test_copy_properties(row_id, m.attempt), held_until, lane);
-    ELSIF lane IS NOT NULL AND (acemq._test_first_held(c.id, (acemq._test_place(c, m)).lane)).id IS NOT NULL THEN
+    ELSIF lane IS NOT NULL AND acemq._test_lane_to_join(c.id, (acemq._test_place(c, m)).lane) IS NOT NULL THEN
         PERFORM acemq._test_append(row_id, c, m, 0, NULL, NULL, NULL);
         RETURN true;
     END IF;
@@ -209,6 +209,9 @@ AS $$
 DECLARE
     c constant acemq.consumer := acemq._test_consumer(consumer);
     key constant text := acemq._test_stored_key(row_id, c, m);
+    -- A handler of bytea gets any body, except a claim check that was not redeemed.
+    is_parsed constant boolean := NOT c.takes_body OR c.idempotency_key ~ '(^|, *)payload:'
+                                  OR acemq._claim_of_body(m.body) IS NOT NULL;
     key_type text;
     key_verdict text;
 BEGIN
@@ -236,7 +239,7 @@ BEGIN
         SELECT 'reject', acemq._conflict_cause(acemq._key_marks(ARRAY[key]) ->> key) INTO verdict, cause;
     ELSIF key_verdict = 'in_progress' THEN
         SELECT 'postpone', 'in_progress', '5 s' INTO verdict, cause, reason;
-    ELSIF undecodable OR m.payload IS NULL AND NOT c.takes_message AND NOT c.takes_body THEN
+    ELSIF undecodable AND is_parsed OR m.payload IS NULL AND NOT c.takes_message AND NOT c.takes_body THEN
         SELECT 'park', 'undecodable', problem INTO verdict, cause, reason;
     ELSE
         SELECT r.cause, r.reason INTO cause, reason FROM acemq._test_refusal(c, m, key) r;
@@ -302,7 +305,7 @@ CREATE OR REPLACE FUNCTION acemq._test_stop(row_id bigint, c acemq.consumer, m a
 AS $$
 DECLARE
     head constant text := format('acemq.test %s returned', c.id);
-    attempt constant integer := CASE WHEN c.ordered_by IS NULL THEN m.attempt ELSE 1 END;
+    attempt constant integer := CASE WHEN (acemq._test_place(c, m)).lane IS NULL THEN m.attempt ELSE 1 END;
     ordering_key constant text := (acemq._test_place(c, m)).ordering_key;
     is_held constant boolean := (acemq._test_stands_for(row_id)).id IS NOT NULL;
     behind record;
