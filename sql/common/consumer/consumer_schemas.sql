@@ -49,9 +49,10 @@ DECLARE
 BEGIN
     RETURN (
         SELECT jsonb_object_agg(subject, ARRAY(
-            SELECT v.version FROM acemq.schema_validator v
+            SELECT v.version FROM acemq.schema_validator v, acemq._nearest_named($1, v.subject, v.version)
             WHERE v.subject = limited.subject
-              AND acemq._nearest_for(own_name, $1, v.subject COLLATE "default", v.version) IS NULL))
+              AND (nearest IS NULL
+                   OR acemq._nearest_for(own_name, $1, v.subject COLLATE "default", v.version) IS NULL)))
         FROM (SELECT DISTINCT d.subject FROM acemq.deploy_schema d WHERE d.deploy = $1) limited);
 END $$;
 COMMENT ON FUNCTION acemq._sure_versions IS
