@@ -34,3 +34,10 @@ def new_db(cluster, install):
     yield new
     for context in databases:
         context.__exit__(None, None, None)
+
+
+@pytest.fixture
+def shop(db):
+    """The database of a sender, on the broker of `db`."""
+    with managed.relaying_database(db.cluster, db.name + "_shop", db.vhost) as database:
+        yield database

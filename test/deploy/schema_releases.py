@@ -3,9 +3,11 @@
 import dataclasses
 import json
 
+import psycopg2
+
 from checks import await_empty_outbox, await_until
-from consuming import await_consumer, call
-from deploying import deploy, service
+from consuming import WAIT, await_consumer, call
+from deploying import ROLLBACK, calls_in, deploy, service
 
 CENTS = {"type": "object", "required": ["amount"], "properties": {"amount": {"type": "integer"}}}
 WITH_NOTE = CENTS | {"properties": CENTS["properties"] | {"note": {"type": "string"}}}
@@ -45,6 +47,7 @@ class Event:
     subject: str
     version: int
     meaning: int
+    has_schema: bool = True
 
     def payload(self):
         return json.dumps({"amount": 50, **{f"unit{n}": 1 for n in range(self.meaning + 1)}})
@@ -61,34 +64,40 @@ FIRST = Event("paid", 1, 0)
 
 
 def history_of(changes):
-    """The events that each release names, of which it sends the last.  Release 0 has no schemas, and sends FIRST."""
+    """The events that each release has, of which it sends the last.  Release 0 has no schemas, and sends FIRST."""
     history = [[], [FIRST]]
     for change in changes:
-        named, last = history[-1], history[-1][-1]
-        if change == "new key":
-            history.append([*named, Event(f"paid.{len(history)}", 1, last.meaning + 1)])
-        elif change == "drop":
-            history.append(list({event.subject: event for event in named}.values()))
+        known, last = history[-1], history[-1][-1]
+        if change == "drop":
+            history.append(list({event.subject: event for event in known}.values()))
+        elif change == "all":
+            history.append(list(dict.fromkeys(event for events in history for event in events)))
+        elif change in ("new key", "bare key") or not last.has_schema:
+            history.append([*known, Event(f"paid.{len(history)}", 1, last.meaning + 1, change != "bare key")])
         else:
-            history.append([*named, Event(last.subject, last.version + 1, last.meaning + (change == "breaking"))])
+            history.append([*known, Event(last.subject, last.version + 1, last.meaning + (change == "breaking"))])
     return history
 
 
 class Releases:
-    """A sender and a receiver that are each at one release of a history."""
+    """A sender and a receiver that are each at one release of a history.  A message's id is its number.
 
-    def __init__(self, shop, books, history, **options):
+    The receiver's database is created under the release `begin`, while the sender has had the earlier ones.
+    """
+
+    def __init__(self, shop, books, history, begin=0, **options):
         self.shop, self.books, self.history, self.options = shop, books, history, options
         self.sent = 0
-        self.keys = {FIRST.subject}
-        books.sql("CREATE TABLE booked (type text, version integer, reader integer)")
-        self.release_sender(0)
-        self.release_receiver(0)
+        self.has_had_schemas = False
+        books.sql('CREATE TABLE booked (n serial, number integer, "order" text, type text, version integer, reader integer)')
+        for release in range(begin + 1):
+            self.release_sender(release)
+        self.release_receiver(begin)
         await_consumer(books, "billing", state="consuming")
 
     def file(self, release):
         """A team that wants a breaking version lowers the level for it, and then raises it again."""
-        return [statement for event in self.history[release] for statement in (
+        return [statement for event in self.history[release] if event.has_schema for statement in (
             level("none", event.subject), *schemas(event.schema(), first=event.version, subject=event.subject),
             level("full", event.subject))]
 
@@ -97,32 +106,67 @@ class Releases:
         self.sends = [FIRST, *self.history[release]][-1]
 
     def release_receiver(self, release):
-        """As the guide says, a rollback keeps the bindings of newer events."""
-        self.keys |= {event.subject for event in self.history[release]}
-        self.books.sql(f"""CREATE OR REPLACE FUNCTION book_{release}(m acemq.message) RETURNS void LANGUAGE sql
-                           AS 'INSERT INTO public.booked VALUES (m.type, m.version, {release})'""")
-        deploy(self.books, *self.file(release),
-               *receiver(keys=sorted(self.keys), handler=f"book_{release}", **self.options))
+        self.books.sql(f"""CREATE OR REPLACE FUNCTION book_{release}(m acemq.message) RETURNS void LANGUAGE sql AS $$
+            INSERT INTO public.booked
+            VALUES (DEFAULT, m.id::integer, m.payload ->> 'order', m.type, m.version, {release}) $$""")
+        keys = sorted({event.subject for event in [FIRST, *self.history[release]]})
+        file = [*self.file(release), *receiver(keys=keys, handler=f"book_{release}", **self.options)]
+        try:
+            deploy(self.books, *file)
+        except psycopg2.errors.ObjectNotInPrerequisiteState as error:
+            deploy(self.books, *file, *calls_in(error.diag.message_primary, ROLLBACK))
         self.books.sql("SELECT acemq.topology_wait('1 min')")
         self.reads = release
+        self.has_had_schemas |= release > 0
 
-    def send(self, count=1):
-        self.shop.sql("SELECT acemq.outbox_add('orders', %s, %s, version => %s) FROM generate_series(1, %s)",
-                      (self.sends.subject, self.sends.payload(), self.sends.version, count))
+    def send(self, count=1, orders=3):
+        """Without `orders`, each message has an order of its own."""
+        self.shop.sql("""SELECT acemq.outbox_add('orders', %s, %s::jsonb || jsonb_build_object('order', coalesce(n %% %s, -n)),
+                                                 version => %s, message_id => n::text, ordering_key => 'all')
+                         FROM generate_series(%s, %s) n""",
+                      (self.sends.subject, self.sends.payload(), orders, self.sends.version, self.sent + 1,
+                       self.sent + count))
         self.sent += count
 
+    def places(self):
+        """Where each message is that has arrived."""
+        return dict(self.books.sql("""
+            SELECT message_id::integer, 'held' FROM acemq.held_messages UNION ALL
+            SELECT message_id::integer, CASE WHEN awaits_release THEN 'waiting' ELSE error END FROM acemq.dead_letters
+            UNION ALL SELECT number, 'booked' FROM booked"""))
+
     def settle(self):
-        """The number of dead letters, once each message is booked or is one."""
+        """The number of messages that are not booked, once all have arrived."""
         await_empty_outbox(self.shop)
-        await_until(lambda: self.books.value("SELECT (SELECT count(*) FROM booked) + count(*) FROM acemq.dead_letters")
-                    == self.sent)
-        return self.books.value("SELECT count(*) FROM acemq.dead_letters")
+        places = await_until(lambda: len(found := self.places()) == self.sent and found, WAIT)
+        return sum(place != "booked" for place in places.values())
 
     def can_read(self, release, event):
         return any((known.subject, known.meaning) == (event.subject, event.meaning)
                    for known in self.history[release] or [FIRST])
 
     def misread(self):
-        events = {(event.subject, event.version): event for named in self.history for event in named}
+        events = {(event.subject, event.version): event for known in self.history for event in known}
         return [row for row in self.books.sql("SELECT DISTINCT reader, type, version FROM booked")
                 if not self.can_read(row[0], events[row[1:]])]
+
+    def check_probe(self):
+        """A message with an order of its own waits only if the receiver cannot be sure to read it."""
+        self.send(orders=None)
+        place = await_until(lambda: self.places().get(self.sent), WAIT, lambda: f"message {self.sent} has arrived")
+        versions = [event.version for event in self.history[self.reads] if event.subject == self.sends.subject]
+        if not self.can_read(self.reads, self.sends) or self.reads == 0 and self.has_had_schemas:
+            assert place == "waiting", (self.reads, self.sends)
+        elif self.sends.version >= min(versions, default=1):
+            assert place == "booked", (self.reads, self.sends)
+        assert self.misread() == []
+
+    def check_all_are_booked(self):
+        everything = dict.fromkeys(range(1, self.sent + 1), "booked")
+        await_until(lambda: self.places() == everything, WAIT,
+                    lambda: str({number: self.places().get(number) for number, _ in everything.items() - self.places().items()}))
+        booked = self.books.sql('SELECT "order", number FROM booked ORDER BY n')
+        assert len(booked) == self.sent and self.misread() == []
+        assert self.books.sql("SELECT FROM acemq.dead_letters UNION ALL SELECT FROM acemq.held_messages") == []
+        if self.options["ordered_by"] != "none":
+            assert sorted(booked, key=lambda row: row[0]) == sorted(booked)

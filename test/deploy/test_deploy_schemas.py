@@ -3,7 +3,6 @@
 import contextlib
 import concurrent.futures
 import json
-import random
 
 import pytest
 
@@ -12,7 +11,6 @@ from cluster import fetch
 from consuming import await_consumer, await_effects, await_lock_wait, call, handler, publish
 from deploying import MEANT, ROLLBACK, changes, deploy, deploy_pasted, script, without_end
 from failures import error_of
-from managed import relaying_database
 from schema_releases import (CENTS, EUROS, UNKNOWN, VERSIONS, WITH_NOTE, Releases, add, history_of, level, outcomes,
                              receiver, schemas)
 
@@ -42,8 +40,7 @@ def test_a_receiver_that_is_rolled_back_no_longer_takes_the_newer_version(db):
     assert db.sql("TABLE acemq.schema_registry") == stored
 
     assert deploy(db, *schemas(*VERSIONS), *receiver()) == []
-    send(3)
-    assert await_effects(db, 4)[-1]["version"] == 3
+    assert [row["version"] for row in await_effects(db, 5)[3:]] == [3, 3]
 
 
 @pytest.mark.long_only
@@ -132,8 +129,8 @@ def test_a_drain_goes_on_after_the_deploy_that_names_the_version(new_db):
     ordered = receiver(ordered_by="payload:amount")
     deploy(db, *schemas(*VERSIONS), name="sender")
     deploy(db, *schemas(CENTS), *ordered)
-    assert outcomes(db, 3, 1) == ["stopped"]
-    assert db.value("SELECT problem FROM acemq.consumers").endswith('(its ordered_by value is "50")')
+    assert outcomes(db, 3, 1) == ["rejected", "held"]
+    assert db.sql("SELECT ordering_key, awaits_release FROM acemq.dead_letters") == [("50", True)]
     deploy(db, *schemas(CENTS, WITH_NOTE), *ordered)
     assert outcomes(db) == []
     deploy(db, *schemas(*VERSIONS), *ordered)
@@ -190,13 +187,6 @@ def test_the_oldest_reader_follows_the_registry(new_db):
 
 # ---- two databases ----
 
-@pytest.fixture
-def shop(db):
-    """The database of a sender, on the broker of `db`."""
-    with relaying_database(db.cluster, db.name + "_shop", db.vhost) as database:
-        yield database
-
-
 @pytest.mark.long_only
 def test_at_full_an_optional_field_passes_in_any_order_and_euros_wait(db, shop):
     releases = Releases(shop, db, history_of(["compatible", "breaking"]), ordered_by="routing_key")
@@ -208,9 +198,9 @@ def test_at_full_an_optional_field_passes_in_any_order_and_euros_wait(db, shop):
 
     releases.release_sender(3)
     releases.send(2)
-    assert UNKNOWN + "3" in await_consumer(db, "billing", state="stopped")["problem"]
+    assert releases.settle() == 2 and db.value("SELECT error FROM acemq.dead_letters").startswith(UNKNOWN + "3")
     releases.release_receiver(3)
-    assert releases.settle() == 0 and releases.misread() == []
+    releases.check_all_are_booked()
 
 
 @pytest.mark.extension_only("only its handler processes learn of a deploy from a trigger")
@@ -234,31 +224,3 @@ def test_a_deploy_that_is_visible_before_it_is_announced_gives_the_old_handler_n
                                    " AND NOT granted"), what="the call has begun, and waits before its check")
         deploy(db, *releases.file(2), *receiver(handler="book_2"))
     assert releases.settle() == 0 and releases.misread() == []
-
-
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long_only) for seed in range(1, 6))])
-def test_no_history_gives_a_handler_a_version_that_it_cannot_read(db, shop, seed, by_size):
-    def change(side, release):
-        """One side changes while messages are on their way."""
-        releases.send(20)
-        side(release)
-        before = releases.settle()
-        releases.send()
-        assert releases.settle() - before == (not releases.can_read(releases.reads, releases.sends))
-        assert releases.misread() == []
-
-    choose = random.Random(seed)
-    history = history_of(choose.sample(["breaking", "compatible"], 2)
-                         + choose.sample(["breaking", "compatible", "new key", "drop"], 4)
-                         + choose.sample(["new key", "drop"], 2))
-    releases = Releases(shop, db, history, concurrency=2)
-    sides = [releases.release_receiver, releases.release_sender]
-    # A release first goes out after the one before it.  Only a receiver can begin with a new subject.
-    for release, named in enumerate(history[1:], 1):
-        for side in sides if named[-1].version == 1 else choose.sample(sides, 2):
-            change(side, release)
-    for side in sides:
-        change(side, 0)
-        change(side, len(history) - 1)
-    for _ in range(by_size(gate=6, release=40, long=200)):
-        change(choose.choice(sides), choose.randrange(len(history)))

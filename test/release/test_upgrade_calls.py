@@ -128,6 +128,7 @@ acemq.consumer_define('r', 'r', 'take_back', '{"dead_letters": "table"}') ->
 acemq.outbox_add('', 'r', '"damaged"', message_id => 'dead') -> dead
 outcome FROM acemq.test_drain() -> dead_lettered
 id FROM acemq.test_queue('r') -> dead
+count(*) FROM acemq.held_messages -> 0
 acemq.dead_letter_retry(id) FROM acemq.dead_letters -> true
 outcome FROM acemq.test_drain() -> dead_lettered
 acemq.dead_letter_discard(id) FROM acemq.dead_letters -> true
