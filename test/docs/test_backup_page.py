@@ -149,7 +149,7 @@ def runbook():
             for step in re.split(r"^\d+\. ", section, flags=re.M)[1:]]
 
 
-def release(db, orders, payment_keys):
+def release(db, orders, payment_keys, deferred=()):
     db.sql("""SELECT acemq.deploy_begin('shop'); SELECT acemq.declare_exchange('shop');
               SELECT acemq.declare_queue(%(orders)s), acemq.bind(%(orders)s, 'shop', 'order');
               SELECT acemq.declare_queue('payments');
@@ -157,7 +157,9 @@ def release(db, orders, payment_keys):
               SELECT acemq.declare_queue('audit'), acemq.bind('audit', 'shop', '#');
               SELECT acemq.consumer_define('orders', %(orders)s, 'handle');
               SELECT acemq.consumer_define('payments', 'payments', 'pay', '{"dead_letters": "table"}');
-              SELECT acemq.deploy_end()""", {"orders": orders, "keys": payment_keys})
+              SELECT acemq.bind('payments', 'shop', key), acemq.consumer_defer('payments', key)
+              FROM unnest(%(deferred)s::text[]) key;
+              SELECT acemq.deploy_end()""", {"orders": orders, "keys": payment_keys, "deferred": list(deferred)})
 
 
 @pytest.mark.long_only
@@ -203,10 +205,8 @@ def test_the_steps_undo_releases_while_the_original_still_runs(db, relay_setting
                 for definitions in bad:
                     release(copy, *definitions)
             elif "rollback" in title:
-                release(copy, *good)
-                handler(copy, "IF m.routing_key = 'refund' THEN RAISE 'no payment'; END IF;", name="pay")
+                release(copy, *good, deferred=["refund"])
             elif "Resume the" in title:
-                misrouted = list(sent["refund"])
                 running.enter_context(resumed(copy, db, relay_settings))
                 call(copy, "topology_wait", "1 min")
             elif sql:
@@ -216,8 +216,8 @@ def test_the_steps_undo_releases_while_the_original_still_runs(db, relay_setting
         handled = await_effects(copy, len(sent["order"] + sent["payment"]))
         for key, expected in {**sent, "refund": []}.items():
             assert sorted(effect["id"] for effect in handled if effect["routing_key"] == key) == sorted(expected)
-        # The later refunds were sent after the rollback had reached the broker.
-        assert copy.value("SELECT array_agg(message_id ORDER BY id) FROM acemq.dead_letters") == misrouted
+        waiting = "SELECT message_id FROM acemq.dead_letters WHERE awaits_release ORDER BY id"
+        await_until(lambda: [name for (name,) in copy.sql(waiting)] == sent["refund"], 60)
         await_consumer(copy, "orders", moving_from=None)
         send()
         await_effects(copy, len(handled) + 2)

@@ -7,6 +7,7 @@ import pytest
 
 from checks import await_until
 from consuming import WAIT, await_consumer, call
+from failures import error_of
 from managed import installed_database
 from manual import code_block, edited
 
@@ -17,6 +18,7 @@ TABLES = code_block(PAGE, containing="CREATE TABLE sales")
 DEFINITIONS = code_block(PAGE, "sql", containing="deploy_end")
 TRY_BEGIN = code_block(PAGE, "plpgsql", "Deploy when an instance starts")
 CHECK = code_block(PAGE, "sh", "Roll back a release")
+LINES = code_block(PAGE, "plpgsql", "Roll back a release")
 SQUASH = code_block(PAGE, "sh", "Squash migrations")
 
 SUBSCRIBER = "PERFORM acemq.declare_queue('shipping'), acemq.bind('shipping', 'orders', 'order.placed');"
@@ -67,26 +69,32 @@ def await_counted_backlog(db):
 
 
 def test_a_release_is_rolled_back_and_goes_out_again(db, shell):
-    release, rollback, again = definitions(2, SUBSCRIBER), definitions(3), definitions(4, SUBSCRIBER)
+    refunds = "PERFORM acemq.bind('billing', 'orders', 'order.refunded');"
+    release, rollback, again = definitions(2, refunds), definitions(3, LINES), definitions(4, refunds)
     deploy(db, TABLES + definitions(1))
     deploy(db, release)
-    assert (shell(CHECK, release).returncode, sell(db)) == (0, 1)
+    assert shell(CHECK, release).returncode == 0
 
-    await_counted_backlog(db)
+    error = error_of(db.sql, definitions(3)).pgerror
+    assert all(line.replace("PERFORM", "SELECT") in error for line in LINES.splitlines())
     for _instance in range(2):
         deploy(db, rollback)
-    assert (shell(CHECK, rollback).returncode, sell(db)) == (0, 1)
+    assert shell(CHECK, rollback).returncode == 0
+    call(db, "outbox_add", "orders", "order.refunded", '{"id": 7}')
+    await_consumer(db, "billing", rejected=1)
 
     deploy(db, release)
     skipped = shell(CHECK, release)
-    assert (skipped.returncode, sell(db)) == (1, 1) and "version 2, but the database has 3" in skipped.stderr
+    assert skipped.returncode == 1 and "version 2, but the database has 3" in skipped.stderr
+    assert db.sql("SELECT awaits_release FROM acemq.dead_letters") == [(True,)]
 
     assert shell(CHECK, again).returncode == 1
     deploy(db, again)
-    assert (shell(CHECK, again).returncode, sell(db)) == (0, 2)
+    assert shell(CHECK, again).returncode == 0
+    await_consumer(db, "billing", acked=1)
 
 
-def test_a_sql_subscriber_keeps_its_backlog_through_a_rollback(db):
+def test_a_sql_subscriber_misses_nothing_through_a_rollback(db):
     subscriber = SUBSCRIBER + "PERFORM acemq.consumer_define('shipping', 'shipping', 'ship');"
     db.sql(TABLES + "CREATE FUNCTION ship(jsonb) RETURNS void LANGUAGE sql AS ''")
     deploy(db, definitions(2, subscriber))
@@ -94,12 +102,13 @@ def test_a_sql_subscriber_keeps_its_backlog_through_a_rollback(db):
     await_consumer(db, "shipping", state="paused")
     sell(db)
     await_counted_backlog(db)
-    deploy(db, definitions(3))
-    assert sell(db) == 1
+    assert "omits binding" in error_of(db.sql, definitions(3)).pgerror
+    deploy(db, definitions(3, SUBSCRIBER))
+    assert sell(db) == 2
     deploy(db, definitions(4, subscriber))
     await_consumer(db, "shipping", state="paused")
     call(db, "consumer_resume", "shipping")
-    await_consumer(db, "shipping", acked=1)
+    await_consumer(db, "shipping", acked=2)
 
 
 def test_the_check_fails_if_it_cannot_compare(db, shell):

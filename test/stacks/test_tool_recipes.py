@@ -182,7 +182,12 @@ def check_rollback(tool, project, shop, later_migration):
     shop.sql("SELECT acemq.consumer_pause('audit'), acemq.schedule_in('1 h', '', 'shipping', '1')")
     if tool.at_start:
         assert handler_after(tool.deploy, good, 1) == "bill_badly", "an old instance has undone the release"
-    assert handler_after("export ROLLBACK=yes\n" + (tool.roll_back or tool.deploy), good, 3) == "bill"
+    roll_back = "export ROLLBACK=yes\n" + (tool.roll_back or tool.deploy)
+    project.write({tool.definitions: with_version(good, 3 if tool.at_start else None)})
+    output = project.run(roll_back, succeeds=False)
+    lines = re.findall(r"SELECT (acemq\.(?:declare_queue|bind)\('shipping'.*?\);)", output)
+    pasted = "".join(f"PERFORM {line} " for line in dict.fromkeys(lines))
+    assert handler_after(roll_back, edited(good, "PERFORM acemq.bind(", pasted + "PERFORM acemq.bind("), 3) == "bill"
     assert_receives_all(shop)
     assert_seed_takes_effect(shop)
 

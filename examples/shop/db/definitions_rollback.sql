@@ -1,0 +1,22 @@
+-- The rollback of definitions_v3.sql. It is definitions.sql, with the two lines that its error asks for.
+
+BEGIN;
+SELECT acemq.deploy_begin('shop');
+SELECT id FROM acemq.schema_register_as('order.placed', 1, 'json-schema',
+    '{"type": "object", "required": ["id", "customer", "total", "currency"]}');
+SELECT acemq.declare_exchange('shop');
+
+SELECT acemq.declare_queue('billing');
+SELECT acemq.bind('billing', 'shop', 'order.placed');
+SELECT acemq.consumer_define('billing', 'billing', 'bill', '{"max_attempts": 3, "dead_letters": "table"}');
+
+SELECT acemq.declare_queue('mail');
+SELECT acemq.bind('mail', 'shop', 'invoice.written');
+SELECT acemq.consumer_define('mail', 'mail', 'queue_mail', '{"dead_letters": "table"}');
+
+-- Refunds keep arriving, and wait until a release can read them.
+SELECT acemq.bind('billing', 'shop', 'order.refunded');
+SELECT acemq.consumer_defer('billing', 'order.refunded');
+
+SELECT * FROM acemq.deploy_end();
+COMMIT;
