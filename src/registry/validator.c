@@ -14,6 +14,7 @@
 #include "db/saved_plan.h"
 #include "wire/body_json.h"
 
+#include "access/htup_details.h"
 #include "access/table.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"
@@ -188,12 +189,13 @@ validator_accepts(const char *subject, int32 version, WireBytes json, Jsonb *pay
 	return accepted;
 }
 
-/* An attribute of an acemq._refusal, or NULL. */
+/* An attribute of an acemq._refusal, or NULL.  Until ALTER EXTENSION has run, the type may lack it. */
 static char *
 refusal_field(Datum refusal, AttrNumber number)
 {
-	bool isnull;
-	Datum value = GetAttributeByNum(DatumGetHeapTupleHeader(refusal), number, &isnull);
+	HeapTupleHeader row = DatumGetHeapTupleHeader(refusal);
+	bool isnull = true;
+	Datum value = number <= HeapTupleHeaderGetNatts(row) ? GetAttributeByNum(row, number, &isnull) : 0;
 
 	return isnull ? NULL : TextDatumGetCString(value);
 }

@@ -206,10 +206,11 @@ def test_a_lock_on_the_table_delays_only_the_release(db):
 @pytest.mark.long_only
 def test_no_number_of_unknown_versions_hides_a_readable_one(db):
     consume(db)
-    publish_all(db, [paid(f"m{version}", version) for version in range(1000, 2500)])
+    # The poll takes them in the order of their text, so 999 comes last.
+    publish_all(db, [paid(f"m{version}", version) for version in range(999, 2499)])
     await_waiting(db, 1500)
-    register(db, 2499)
-    assert "m2499" in ids(await_effects(db, 1))
+    register(db, 999)
+    assert ids(await_effects(db, 1)) == ["m999"]
 
 
 @pytest.mark.long_only
