@@ -1,12 +1,12 @@
--- Deletes the saga runs, dead letters and claim checks whose retention has passed, and the results
--- of idempotency keys that are gone.  The worker and acemq-relay call _purge_expired() between their
+-- Deletes the saga runs, dead letters, claim checks and repairs whose retention has passed, and the
+-- results of idempotency keys that are gone.  The worker and acemq-relay call _purge_expired() between their
 -- other jobs, so each call does one small batch of each kind.  A batch is limited in bytes too,
 -- because deleting a large value costs as much as deleting many rows.  Locked rows are left to a
 -- later pass.
 --
 -- A *pass* over a table takes many calls.  The caller keeps `places`, a JSON object with a position
--- for each kind: saga, dead_letter, claim_check and result.  _purge_keys_and_messages() adds the kinds
--- idempotency and outbox for acemq-relay.  Each _purge_ function gets the position in its own table,
+-- for each kind: saga, dead_letter, claim_check, repair and result.  _purge_keys_and_messages() adds the
+-- kinds idempotency and outbox for acemq-relay.  Each _purge_ function gets the position in its own table,
 -- and returns the next one.  A running relay brings the positions of the previous release to an
 -- upgraded schema, so their keys keep their names.  Each may be missing.
 --
@@ -318,6 +318,7 @@ BEGIN
                 reached := CASE kind
                     WHEN 'saga' THEN acemq._purge_runs(retention, place)
                     WHEN 'dead_letter' THEN acemq._purge_dead_letters(retention, place)
+                    WHEN 'repair' THEN acemq._purge_repairs(retention, place)
                     ELSE acemq._purge_payloads(retention, place) END;
                 place := acemq._purge_advance(
                     place, reached, coalesce((place ->> 'cutoff')::timestamptz, now() - retention),

@@ -16,7 +16,7 @@ COMMENT ON FUNCTION acemq._relay_settings IS 'internal: the settings for retries
 
 CREATE OR REPLACE FUNCTION acemq._retentions() RETURNS TABLE (kind text, retention interval) LANGUAGE sql STABLE AS $$
     SELECT kind, nullif(current_setting(format('acemq.%s_retention', kind)), '-1')::interval
-    FROM unnest('{saga, dead_letter, claim_check}'::text[]) kind
+    FROM unnest('{saga, dead_letter, claim_check, repair}'::text[]) kind
 $$;
 COMMENT ON FUNCTION acemq._retentions IS 'internal: the retention settings; null keeps everything';
 

@@ -22,7 +22,8 @@ END $$;
 COMMENT ON FUNCTION acemq._relay_settings IS 'internal: the settings for retries and retention';
 
 CREATE OR REPLACE FUNCTION acemq._retentions() RETURNS TABLE (kind text, retention interval) LANGUAGE sql STABLE AS $$
-    SELECT r.* FROM acemq.settings, LATERAL (VALUES ('dead_letter', dead_letter_retention), ('claim_check', claim_check_retention)) r
+    SELECT r.* FROM acemq.settings, LATERAL (VALUES
+        ('dead_letter', dead_letter_retention), ('claim_check', claim_check_retention), ('repair', repair_retention)) r
 $$;
 COMMENT ON FUNCTION acemq._retentions IS 'internal: the retention settings; null keeps everything';
 
@@ -50,7 +51,8 @@ BEGIN
     FOREACH seconds IN ARRAY ARRAY[extract(epoch FROM nullif(NEW.outbox_retention, OLD.outbox_retention)),
                                    extract(epoch FROM nullif(NEW.idempotency_retention, OLD.idempotency_retention)),
                                    extract(epoch FROM nullif(NEW.dead_letter_retention, OLD.dead_letter_retention)),
-                                   extract(epoch FROM nullif(NEW.claim_check_retention, OLD.claim_check_retention))] LOOP
+                                   extract(epoch FROM nullif(NEW.claim_check_retention, OLD.claim_check_retention)),
+                                   extract(epoch FROM nullif(NEW.repair_retention, OLD.repair_retention))] LOOP
         IF seconds > 0 AND seconds < 100 AND seconds <> 60 THEN
             RAISE WARNING 'the retention is only % s', seconds USING HINT = format(
                 'Ignore this if you meant seconds.  For hours or days, write ''%1$sh'' or ''%1$sd''.',
