@@ -46,8 +46,8 @@ fail(ConsoleConnection *connection, const char *code, const char *message, const
 	set_text(connection->failure.hint, hint);
 }
 
-static void
-disconnect(ConsoleConnection *connection)
+void
+connection_close(ConsoleConnection *connection)
 {
 	PQfinish(connection->conn);
 	connection->conn = NULL;
@@ -117,7 +117,7 @@ receive(ConsoleConnection *connection, bool is_sent, int seconds)
 	else
 	{
 		fail(connection, CONNECTION_FAILURE, loss != NULL ? loss : PQerrorMessage(connection->conn), NULL, NULL);
-		disconnect(connection);
+		connection_close(connection);
 	}
 	PQclear(last);
 	return NULL;
@@ -215,7 +215,7 @@ connection_open(ConsoleConnection *connection)
 		fail(connection, CONNECTION_FAILURE, PQerrorMessage(connection->conn), NULL, NULL);
 	else if (check_install(connection))
 		return true;
-	disconnect(connection);
+	connection_close(connection);
 	return false;
 }
 
@@ -230,7 +230,7 @@ begin(ConsoleConnection *connection, bool writes)
 
 	if (connection->conn != NULL && command(connection, sql, CONTROL_S))
 		return true;
-	disconnect(connection);
+	connection_close(connection);
 	return connection_open(connection) && command(connection, sql, ANSWER_S);
 }
 
@@ -241,7 +241,7 @@ roll_back(ConsoleConnection *connection)
 
 	/* An upgrade or a REVOKE gives an error of the class 42, which the checks of a new connection explain. */
 	if (connection->conn == NULL || strncmp(cause.code, "42", 2) == 0 || !command(connection, "ROLLBACK", CONTROL_S))
-		disconnect(connection);
+		connection_close(connection);
 	connection->failure = cause;
 }
 

@@ -19,6 +19,8 @@ typedef struct ConsoleConnection
 /* Connect unless it is open, and check that the database's acemq and the role suit the console. */
 [[nodiscard]] extern bool connection_open(ConsoleConnection *connection);
 
+extern void connection_close(ConsoleConnection *connection);
+
 /* Run a statement in a transaction of its own, and never repeat it.  Returns its rows, or NULL. */
 [[nodiscard]] extern PGresult *connection_run(ConsoleConnection *connection, const NamedStatement *statement, int count,
                                               const char *const *values);

@@ -3,7 +3,7 @@
  *		The console's web server: who may ask, and for what.
  *
  *		GET /FILE                    a file of the folder web, which holds no data
- *		POST /setup                  the databases, and whether the console is read-only
+ *		POST /setup                  once for each load of the page: the databases and the options
  *		POST /call/NUMBER/STATEMENT  the body has the parameters, each ended by a zero byte
  *
  * A POST needs the token.  That is a header and no cookie, so a browser never adds it
@@ -242,7 +242,10 @@ answer(struct MHD_Connection *client, const char *path, const RequestBody *body)
 	Call call = {0};
 
 	if (strcmp(path, "/setup") == 0)
+	{
+		sessions_renew();
 		return reply_with_json(client, NULL);
+	}
 	if (!read_path(path, &call))
 		return refuse(client, MHD_HTTP_NOT_FOUND, "There is no such call.");
 	if (!read_parameters(body, &call))

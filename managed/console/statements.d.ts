@@ -69,7 +69,8 @@ interface Rows
     last_id: string;
     last_failed_at: string;
     type: Nullable;
-    error: Nullable;
+    /** A JSON array of the errors of its first hundred dead letters, each with its count. */
+    texts: Nullable;
     error_context: Nullable;
     cause: Nullable;
     awaits_release: boolean;

@@ -102,6 +102,16 @@ def test_read_only_refuses_every_write(module_db):
     assert not is_paused(module_db)
 
 
+@pytest.mark.both_installs
+def test_every_statement_is_valid_and_uses_only_public_sql(module_db):
+    for _, name, sql in STATEMENTS:
+        module_db.sql(f"PREPARE checked AS {sql}; DEALLOCATE checked")
+        assert "acemq._" not in sql, name
+    named = {found for _, _, sql in STATEMENTS for found in re.findall(r"(?<!')acemq[.](\w+)", sql)}
+    assert named <= {name for (name,) in module_db.sql(
+        "SELECT member FROM acemq._privilege_sets() WHERE access = 'operator'")}
+
+
 def test_a_read_cannot_write(offline):
     dbname = as_operator(offline)
     offline.sql("""CREATE TABLE written (); GRANT ALL ON written TO PUBLIC;

@@ -2,7 +2,7 @@
 
 import { Failure, settings } from "./api.js";
 import { fill, h, part } from "./dom.js";
-import { refreshAll } from "./live.js";
+import { refreshAfterWrite } from "./live.js";
 import { button, failure, openDialog, sqlBlock } from "./widgets.js";
 
 /**
@@ -65,7 +65,7 @@ export async function act(action) {
     toast(failure(Failure.of(error)), true);
     return false;
   } finally {
-    refreshAll();
+    refreshAfterWrite();
   }
 }
 

@@ -6,7 +6,8 @@
 import { confirm, toast, writeButton } from "./actions.js";
 import { Call, Failure, Reader } from "./api.js";
 import { element, fill, h } from "./dom.js";
-import { refreshAll } from "./live.js";
+import { errorsOf } from "./groups.js";
+import { refreshAfterWrite, refreshAll } from "./live.js";
 import { number, plural } from "./text.js";
 import { button, failure, openDialog } from "./widgets.js";
 
@@ -74,7 +75,7 @@ async function run(db, bulk, group) {
     toast([report(), failure(Failure.of(error))], true);
   }
   dialog.close();
-  refreshAll();
+  refreshAfterWrite();
 }
 
 /**
@@ -91,10 +92,14 @@ async function askAndRun(db, bulk, errorGroup) {
     return;
   }
   toast(null);
+  const { commonest, variety } = errorsOf(group);
   const isConfirmed = await confirm({
     verb: bulk.verb,
     title: `${bulk.verb} ${plural(group.letters, "dead letter")} of ${group.consumer}?`,
-    text: [h("code.quote", group.error), bulk.text, " The call is repeated for each thousand, oldest first."],
+    text: [
+      h("div.quote", h("strong", commonest), variety),
+      `${bulk.text} The call is repeated for each thousand, oldest first.`,
+    ],
     call: nextCall(db, bulk, group, "0"),
     destroys: bulk === DISCARD,
   });
@@ -105,10 +110,11 @@ async function askAndRun(db, bulk, errorGroup) {
  * @param {Database} db
  * @param {Rows["groups"]} group
  */
-export function groupButtons(db, { error_group, error, consumer, awaits_release }) {
+export function groupButtons(db, group) {
+  const { error_group, consumer, awaits_release } = group;
   if (awaits_release) return [];
   return [DISCARD, RETRY].map((bulk) => {
     const start = () => askAndRun(db, bulk, error_group).catch((error) => toast(failure(Failure.of(error)), true));
-    return writeButton(bulk.verb, start, { about: `${error} (${consumer})` });
+    return writeButton(bulk.verb, start, { about: `${errorsOf(group).commonest} (${consumer})` });
   });
 }

@@ -3,10 +3,10 @@
 // Each database is asked by itself, so a frozen one delays no other.  One that is late or fails is always named,
 // because silence must not look like health.
 
-import { Failure, Reader, databases } from "./api.js";
+import { Failure, Reader } from "./api.js";
 import { fill, h } from "./dom.js";
 import { clock } from "./text.js";
-import { empty, failure, note } from "./widgets.js";
+import { button, empty, failure, note } from "./widgets.js";
 
 /**
  * @import { Call, Database } from "./api.js"
@@ -24,9 +24,13 @@ const MAX_REST_MS = 600_000;
 const REST_AFTER_OUTAGE_MS = 5000;
 // Resting this many times as long as it has worked keeps a page below 5 % of a core.
 const REST_FACTOR = 25;
+// For a while after a write, somebody is waiting to see its effect.
+const EAGER_MS = 30_000;
+const EAGER_REST_FACTOR = 5;
 
 /** @type {Set<Watch<unknown>>} */
 const watches = new Set();
+let eagerUntil = 0;
 
 /**
  * Asks one database again and again.
@@ -43,7 +47,6 @@ class Watch {
   #onChange;
   #repeats;
   #timer = 0;
-  #looks = 0;
   #isAsking = false;
   #isOutdated = false;
 
@@ -64,7 +67,6 @@ class Watch {
 
   /** Asks now, because something has changed. */
   refresh() {
-    this.#looks = 0;
     this.#isOutdated = true;
     if (!this.#isAsking) this.#lookUnlessIdle();
   }
@@ -99,16 +101,19 @@ class Watch {
   }
 
   /**
-   * All databases may be on one server, so they share the budget.  The first looks after a change come sooner,
-   * since somebody waits for its effect.
+   * All databases may be on one server, so the parts of a page share its budget.
    * @param {number} worked
    */
   #rest(worked) {
     if (this.error?.code.startsWith("08")) return REST_AFTER_OUTAGE_MS;
-    const frugal = Math.max(MIN_REST_MS, REST_FACTOR * databases.length * worked);
-    const eager = Math.max(1000, worked) * 2 ** this.#looks++;
-    return Math.min(frugal, eager, MAX_REST_MS);
+    if (performance.now() < eagerUntil) return Math.max(MIN_REST_MS / 2, EAGER_REST_FACTOR * worked);
+    return Math.min(Math.max(MIN_REST_MS, REST_FACTOR * watches.size * worked), MAX_REST_MS);
   }
+}
+
+export function refreshAfterWrite() {
+  eagerUntil = performance.now() + EAGER_MS;
+  refreshAll();
 }
 
 export function refreshAll() {
@@ -159,7 +164,7 @@ function redraw(box, fresh) {
  * @param {boolean} repeats
  */
 export function liveForAll(asked, ask, draw, repeats = true) {
-  const [doubts, box, asOf] = [h("div.stack"), h("div"), h("p.as-of")];
+  const [doubts, box, asOf] = [h("div.stack"), h("div"), h("span")];
   const all = asked.map((db) => new Watch(db, ask, show, repeats));
   let retry = 0;
 
@@ -175,7 +180,8 @@ export function liveForAll(asked, ask, draw, repeats = true) {
     }
   }
   show();
-  return h("div.live", doubts, box, asOf);
+  const refresh = repeats && button("Refresh", refreshAll, { className: "quiet" });
+  return h("div.live", doubts, box, h("p.as-of", asOf, refresh));
 }
 
 /**
