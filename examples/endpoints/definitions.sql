@@ -26,9 +26,9 @@ BEGIN
             CASE subject WHEN 'order.deleted' THEN sale ELSE sale_with_total END);
     END LOOP;
 
-    -- A copy can skip a revision, so a bad message need not stop the consumer.
+    -- A copy can skip a revision, so a bad message need not hold the later ones of its sale.
     PERFORM acemq.consumer_define('reports', 'reports', 'acemq.endpoint',
-        '{"concurrency": 8, "ordered_by": "payload:id", "on_error": "dead_letter"}');
+        '{"concurrency": 8, "on_error": "dead_letter"}');
 
     FOR change IN SELECT * FROM acemq.deploy_end() LOOP
         RAISE NOTICE 'acemq: %', change;

@@ -57,7 +57,7 @@ def test_a_position_is_kept_in_the_same_stream_only(db):
     db.vhost.declare("plain")
     define(db, "plain")
     publish_numbers(db, [5], "plain")
-    await_consumer(db, acked=5, stream_position=None, idempotency_key="id", on_error=None)
+    await_consumer(db, acked=5, stream_position=None, idempotency_key="id", on_error="hold")
 
 
 def test_bad_options_name_their_cause_and_change_nothing(db):

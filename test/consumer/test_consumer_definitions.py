@@ -46,7 +46,8 @@ def test_defaults(db):
         "name": "c", "queue": "q", "handler": "public.f", "takes_message": True, "run_as": "postgres", "paused": False,
         "concurrency": 1, "prefetch": 100, "max_attempts": 1, "retry_delay": "00:00:01", "retry_backoff": 2,
         "retry_delay_max": "00:05:00", "timeout": "00:00:30", "idempotency_key": "id", "idempotency_scope": "c",
-        "log": False, "mode": "handle", "takes_body": False, "dead_letters": "queue", "stop_after": 1}
+        "log": False, "mode": "handle", "takes_body": False, "dead_letters": "table", "stop_after": 1,
+        "ordered_by": "header:ordering-key", "on_error": "hold"}
 
 
 def test_alter_changes_only_what_is_given(db):
@@ -63,7 +64,7 @@ def test_alter_changes_only_what_is_given(db):
     assert definition(db) == {**before, **changes, "handler": "public.answer", "takes_message": False,
                               "mode": mode.lower(), "retry_delay_max": "00:06:00"}
     call(db, "consumer_alter", "c", ordered_by="none", give_up_after="0", pipeline="", slip_form="")
-    assert definition(db).keys() == {*before, "on_error"}
+    assert definition(db).keys() == {*before} - {"ordered_by"}
 
 
 @pytest.mark.parametrize("options", [

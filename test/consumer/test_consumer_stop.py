@@ -32,7 +32,7 @@ def define(db, name="q", **options):
 
 
 def await_stop(db, n, error='exhausted 1 attempt: a "bug"', name="q", **columns):
-    key = ' (its ordered_by value is "q")' if consumer(db, name)["ordered_by"] else ""
+    key = ' (its ordered_by value is "q")' if consumer(db, name)["ordered_by"] == "routing_key" else ""
     await_consumer(db, name, state="stopped", problem=f'failed at message "m{n}": {error}{key}', **columns)
 
 

@@ -66,8 +66,15 @@ def command_with(text, page):
 
 def in_production(definitions, **options):
     """With the role of the last page, and further options for each consumer."""
-    more = "".join(f'"{name}": {value}, ' for name, value in {"run_as": '"shop_handlers"', **options}.items())
-    return Part("definitions", replaced(definitions, '"dead_letters"', more + '"dead_letters"'))
+    more = [f'"{name}": {value}' for name, value in {"run_as": '"shop_handlers"', **options}.items()]
+
+    def with_more(call):
+        return f"{call['start']}, '{{{', '.join(filter(None, [call['given'], *more]))}}}')"
+
+    text, count = re.subn(r"(?P<start>consumer_define\('\w+', '\w+', '\w+')(, '\{(?P<given>.*)\}')?\)", with_more,
+                          definitions)
+    assert count == definitions.count("consumer_define") > 0
+    return Part("definitions", text)
 
 
 def plan_of(install, **options):
@@ -78,7 +85,7 @@ def plan_of(install, **options):
     shop = [Part("code", orders), Part("code", shop_file("db/2_billing.sql") + PROBE),
             Part("setup", block_with("CREATE ROLE shop_app")), in_production(definitions, **options)]
     if install == "plain":
-        commands = [command_with("acemq-relay run", "01"), command_with("acemq-relay consume", "08")]
+        commands = [command_with("acemq-relay run", "01"), command_with("acemq-relay consume", "09")]
         commands = [replaced(line, "guest:guest@localhost", "guest:secret@localhost/production ACEMQ_IO_TIMEOUT=10s")
                     for line in commands]
         return [*shop, Part("setup", block_with("UPDATE acemq.settings")), *(Part("command", c) for c in commands)]

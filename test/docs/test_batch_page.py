@@ -8,7 +8,7 @@ from pages import program
 from shop import replaced
 
 SHARED = program("batches.md", "sql", "CREATE TABLE shipments")
-SINGLE = replaced(SHARED, '"batch_size": 100, ', "")
+SINGLE = replaced(SHARED, '"batch_size": 100', "")
 
 
 def define(db, text):

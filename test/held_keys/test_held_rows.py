@@ -358,12 +358,13 @@ def test_the_default_and_what_hold_needs(db):
     handler(db)
     handler(db, "RETURN '1';", "answer", "jsonb")
     assert defined() == defined(on_error="HOLD") == defined(dead_letters="table") == ("hold", "table")
-    assert defined(dead_letters="queue") == defined(stop_after=3) == defined(on_error="stop") == ("stop", "queue")
+    assert defined(dead_letters="queue") == ("stop", "queue")
+    assert defined(stop_after=3) == defined(on_error="stop") == ("stop", "table")
     assert defined("answer", mode="serve") == (None, "queue")
-    for options in [{"ordered_by": None}, {"dead_letters": "queue"}, {"function": "answer", "mode": "serve"}]:
+    for options in [{"ordered_by": "none"}, {"dead_letters": "queue"}, {"function": "answer", "mode": "serve"}]:
         with pytest.raises(psycopg2.errors.InvalidParameterValue, match='invalid value for argument "on_error"'):
             defined(on_error="hold", **options)
-    assert defined(on_error="stop") == ("stop", "queue")
+    assert defined(dead_letters="queue") == ("stop", "queue")
     call(db, "consumer_alter", "q", on_error="hold")
     assert db.sql("SELECT on_error, dead_letters FROM acemq.consumer") == [("hold", "table")]
     call(db, "consumer_alter", "q", ordered_by="none")

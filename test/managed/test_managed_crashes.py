@@ -56,7 +56,8 @@ def assert_is_parked(db, after_kill=lambda: None):
         backend = await_next_call(db, backend)
         os.kill(backend, signal.SIGKILL)
         after_kill()
-    assert db.vhost.get("q.parked", 60).properties.message_id == "m1"
+    parked = eventually(lambda: db.cluster.sql("SELECT kind, message_id FROM acemq.dead_letters", dbname=db.name))
+    assert parked == [("parked", "m1")]
 
 
 @contextlib.contextmanager

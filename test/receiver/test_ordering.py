@@ -105,10 +105,11 @@ def test_which_definitions_hold_by_default(db):
     assert on_error("consumer_define", "q", function, with_gaps) == "dead_letter"
     assert on_error("consumer_alter", max_attempts=2) == "dead_letter"
     assert on_error("consumer_define", "q", responder, '{"ordered_by": "id", "mode": "serve"}') is None
-    assert on_error("consumer_define", "q", function) is None
+    assert on_error("consumer_define", "q", function) == "hold"
+    assert on_error("consumer_define", "q", function, '{"ordered_by": "none"}') is None
     assert on_error("consumer_alter", ordered_by="id") == "hold"
 
-    db.sql("UPDATE acemq.consumer SET on_error = NULL")  # as 1.5.0 has stored it
+    db.sql("UPDATE acemq.consumer SET on_error = NULL, given_options = NULL")  # as 1.5.0 has stored it
     assert on_error("consumer_create", "q", function, ordered_by="id") is None
     assert on_error("consumer_alter", max_attempts=2) == "stop"
     assert on_error("consumer_alter", max_attempts=1) == on_error("consumer_create", "q", function, ordered_by="id")

@@ -86,6 +86,16 @@ BEGIN
     c.prefetch := NULL;
     c.retry_delay := greatest(least(c.retry_delay, (options ->> 'retry_delay_max')::interval), '0');
     c := acemq._consumer_with_hold(acemq._consumer_with_options(c, options), options);
+    IF acemq._is_ordinary_consumer(c) THEN
+        IF 'dead_letters' <> ALL (c.given_options) THEN
+            c.dead_letters := 'table';
+        END IF;
+        -- Only a dead letter in the table can hold its key.
+        IF 'ordered_by' <> ALL (c.given_options) AND c.dead_letters = 'table' THEN
+            c.ordered_by := 'header:ordering-key';
+            c.on_error := coalesce(c.on_error, 'hold');
+        END IF;
+    END IF;
     RETURN c;
 END
 $$;
