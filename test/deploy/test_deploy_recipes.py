@@ -15,7 +15,7 @@ PAGE = "deploys/deploys.md"
 def test_a_shared_scope_is_retired_without_repeating_or_skipping_a_message(db):
     begin, split, pause, retire, share, merge = code_blocks(
         PAGE, "sql", "Split, merge or move a consumer", marked=False)
-    retired = split.replace(""", '{"idempotency_scope": "orders"}'""", "")
+    retired = split.replace(', "idempotency_scope": "orders"', "")
     widened = retired.replace("SELECT * FROM", "SELECT acemq.bind('payments', 'shop', 'order.placed'); SELECT * FROM")
 
     def run(*blocks):

@@ -36,8 +36,8 @@ def test_a_group_is_that_many_subscriptions(db):
 @pytest.mark.long_only(except_every=2)
 @pytest.mark.parametrize("function, prefetch", [("consumer_pause", 1), ("consumer_drop", 5)])
 def test_stopping_lets_the_running_handler_finish(db, function, prefetch):
-    """CONSUME-002"""
-    consume(db, AT_GATE, prefetch=prefetch)
+    """CONSUME-002.  An ordered consumer keeps its subscription until then."""
+    consume(db, AT_GATE, prefetch=prefetch, ordered_by="none")
     with closed_gate(db):
         publish_numbers(db, [1, 2])
         await_at_gate(db)
