@@ -13,6 +13,7 @@
 #include "base/json_text.h"
 #include "base/text.h"
 #include "config/broker_url.h"
+#include "config/link_options.h"
 #include "config/settings.h"
 #include "db/database.h"
 #include "host/consumer_store.h"
@@ -54,6 +55,7 @@ static struct
 	TimestampTz report_at;
 	char vhost[2 * ACEMQ_MAX_SHORTSTR + 2]; /* see broker_vhost_identity(); without a cluster until it has connected */
 	bool current;                           /* the last poll succeeded */
+	bool has_stood_by;                      /* see stand_by_if_cut_off(); until the receiver has read that */
 
 	char *reported[ACEMQ_MAX_CONSUMERS]; /* JSON, by the position in the slot's table */
 	int reported_handlers;
@@ -375,11 +377,31 @@ lease_action(TimestampTz now)
 	return now < consumers.rests_until ? "release" : now < consumers.takes_from ? "keep" : "take";
 }
 
+/*
+ * A process that takes over the default order waits only three heartbeats for the messages that we hold.
+ * So without the database we return them in time.  The next poll that succeeds reads the definitions anew.
+ */
+static void
+stand_by_if_cut_off(void)
+{
+	if (consumers.polled_at > after_ms(-(consumers.lease_ms + link_dead_connection_ms() / 3)))
+		return;
+	for (ConsumerSpec *spec = consumers.specs; spec < consumers.specs + consumers.count; spec++)
+	{
+		if (spec->standby || !selector_is_default_order(spec->ordered_by))
+			continue;
+		spec->standby = consumers.has_stood_by = true;
+		consumers.digest = WIRE_ABSENT;
+		pg_atomic_write_u32(&consumers.slot->consumers.changed, 1);
+	}
+}
+
 bool
 definitions_read(Definitions *definitions)
 {
-	if (!consumers.current)
+	if (!consumers.current && !consumers.has_stood_by)
 		return false;
+	consumers.has_stood_by = false;
 	if (consumers.previous != NULL)
 		MemoryContextDelete(consumers.previous);
 	consumers.previous = NULL;
@@ -551,6 +573,8 @@ consumers_step(void)
 	}
 	if (consumers.current)
 		consumers.polled_at = now;
+	else
+		stand_by_if_cut_off();
 	return consumers.current;
 }
 
