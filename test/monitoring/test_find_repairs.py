@@ -47,7 +47,7 @@ def test_a_search_says_who_has_corrected_and_discarded_an_order_and_when(db):
 
 def test_the_outbox_is_searched_by_key_and_a_retry_is_no_second_sending(db):
     db.configure(outbox_retention="1d")
-    consume_to_table(db, max_attempts=2, retry_delay="0", ordered_by="header:missing", on_error="dead_letter")
+    consume_to_table(db, max_attempts=2, retry_delay="0", ordered_by="none")
     call(db, "outbox_add", "", "q", '{"n": 1}', message_id="m1", ordering_key="ann")
     await_rows(db, 1)
     await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox_sent") == 2, WAIT)
@@ -63,6 +63,27 @@ def test_the_outbox_is_searched_by_key_and_a_retry_is_no_second_sending(db):
             ("outbox_sent", "application/json", {"n": 1}, True)]
         as_operator(db, operator, "SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")
         assert states("ann") == ["discarded", "sent"]
+
+
+@pytest.mark.long_only
+def test_a_key_is_found_in_each_of_its_spellings(db):
+    uuid = "0b9e2c1a-ffff-4abc-8def-abcdefabcdef"
+    same = [["42", "42.0", "42.00"], ["420"], ["42.5"], [uuid, uuid.upper(), uuid.title()], ["ann"], ["Ann"], ["ann.0"]]
+    consume_to_table(db, max_attempts=1, ordered_by="header:ordering-key", on_error="dead_letter")
+    db.configure(outbox_retention="1d")
+    for keys in same:
+        for key in keys:
+            call(db, "outbox_add", "", "q", "{}", message_id=f"m{key}m", ordering_key=key)
+    await_rows(db, sum(map(len, same)))
+    await_until(lambda: not db.sql("TABLE acemq.outbox_pending"), WAIT)
+    for state, next_step in (("sent", "DELETE FROM acemq.outbox"),
+                             ("dead_lettered", "SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters"),
+                             ("discarded", "SELECT")):
+        for keys in same:
+            for key in keys:
+                found = db.sql("SELECT ordering_key FROM acemq.find_message_rows(%s) WHERE state = %s", (key, state))
+                assert sorted(name for (name,) in found) == sorted(keys)
+        db.sql(next_step)
 
 
 @pytest.mark.long_only

@@ -40,7 +40,7 @@ CREATE OR REPLACE FUNCTION acemq._correction_refusal(c acemq.consumer, m acemq.m
     RETURNS acemq._refusal LANGUAGE plpgsql STABLE
 AS $$
 BEGIN
-    IF m.type IS NULL THEN
+    IF NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = m.type COLLATE "C") THEN
         RETURN NULL;
     END IF;
     m.content_type := 'application/json';

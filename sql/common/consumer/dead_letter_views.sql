@@ -2,11 +2,13 @@
 -- statement which discards all dead letters cannot delete a message that has never failed.
 
 -- A view calls functions with the reader's privileges, so it repeats the rule of _may_become().
+CREATE OR REPLACE VIEW acemq._own_role AS
+SELECT rolname FROM pg_catalog.pg_roles
+WHERE pg_catalog.pg_has_role(oid, CASE WHEN pg_catalog.current_setting('server_version_num')::integer >= 160000
+                                       THEN 'SET' ELSE 'MEMBER' END);
+COMMENT ON VIEW acemq._own_role IS 'internal: the roles that the current role may become';
+
 CREATE OR REPLACE VIEW acemq._own_dead_letter AS
-WITH own_roles AS (
-    SELECT rolname FROM pg_catalog.pg_roles
-    WHERE pg_catalog.pg_has_role(oid, CASE WHEN pg_catalog.current_setting('server_version_num')::integer >= 160000
-                                           THEN 'SET' ELSE 'MEMBER' END))
 SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
        d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at,
        d.consumer_id, d.lane, d.ordering_key, d.received_at, d.due_at,
@@ -15,8 +17,8 @@ SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type
 FROM acemq._described_dead_letter d
 WHERE (SELECT pg_catalog.has_function_privilege('acemq.relay_pause()'::regprocedure, 'EXECUTE')
               OR pg_catalog.has_table_privilege('acemq.dead_letter'::regclass, 'SELECT'))
-   OR d.consumer_id IN (SELECT c.id FROM acemq.consumer c WHERE c.run_as IN (TABLE own_roles))
-   OR d.consumer_id NOT IN (SELECT c.id FROM acemq.consumer c) AND d.run_as IN (SELECT rolname::text FROM own_roles);
+   OR d.consumer_id IN (SELECT c.id FROM acemq.consumer c WHERE c.run_as IN (SELECT rolname FROM acemq._own_role))
+   OR d.consumer_id NOT IN (SELECT c.id FROM acemq.consumer c) AND d.run_as IN (SELECT rolname::text FROM acemq._own_role);
 COMMENT ON VIEW acemq._own_dead_letter IS
     'internal: the rows of acemq.dead_letter that the current role may see';
 

@@ -38,10 +38,15 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._error_group IS 'internal: the group of a new dead letter';
 
-CREATE OR REPLACE VIEW acemq.dead_letter_groups WITH (security_barrier) AS
+-- Only operators read it.  Passing each row through the wider views would take twice as long.
+CREATE OR REPLACE VIEW acemq.dead_letter_groups AS
 SELECT d.error_group, min(d.consumer) AS consumer, count(*) AS letters, count(d.lane) AS held_keys,
        min(d.id) AS first_id, max(d.id) AS last_id, max(d.failed_at) AS last_failed_at
-FROM acemq._grouped_dead_letter d
+FROM (SELECT error_group, consumer, lane, id, failed_at FROM acemq._described_dead_letter
+      WHERE error_group IS NOT NULL AND kind IN ('dead_lettered', 'parked')
+      UNION ALL
+      SELECT old_error_group, consumer, lane, id, failed_at FROM acemq._described_dead_letter
+      WHERE error_group IS NULL AND kind IN ('dead_lettered', 'parked')) d
 GROUP BY d.error_group;
 
 COMMENT ON VIEW acemq.dead_letter_groups IS 'a row for each error_group of acemq.dead_letters';

@@ -4,13 +4,33 @@
 -- _listed() cuts them off.  `ids` are those that the search has found in the outbox, because a
 -- consumer's row may lack the key or correlation id of the sender's.
 
+-- As in core/message/key_hash.c, a UUID may have capitals, and a whole number may end in ".0".
+CREATE OR REPLACE FUNCTION acemq._key_spellings(key text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    RETURN CASE WHEN key COLLATE "C" ~* '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$'
+                THEN format('^%s$', key)
+                WHEN key COLLATE "C" ~ '^-{0,1}(0|[1-9][0-9]{0,80})([.]0+){0,1}$'
+                THEN format('^%s([.]0+){0,1}$', split_part(key, '.', 1)) END;
+END $$;
+COMMENT ON FUNCTION acemq._key_spellings IS
+    'internal: a pattern for ~* that matches all spellings of an ordering key; null if it has only one';
+
+-- The planner inlines this, and so finds the indexes on it.  A key can be too long for a B-tree.
+CREATE OR REPLACE FUNCTION acemq._folded_key(key text) RETURNS text LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT lower(regexp_replace(left(key, 100), '[.]0+$', ''))
+$$;
+COMMENT ON FUNCTION acemq._folded_key IS 'internal: a text that is equal for all spellings of an ordering key';
+
 -- A correlation id gets more rows than a key, because programs may list a whole conversation.
 CREATE OR REPLACE FUNCTION acemq._listed(findings acemq._finding[], id text, place text)
     RETURNS acemq._finding[] LANGUAGE plpgsql
 AS $$
 DECLARE
-    most constant integer := CASE
-        WHEN EXISTS (SELECT FROM unnest(findings) WHERE ordering_key = id) THEN 1000 ELSE 10000 END;
+    spellings constant text := acemq._key_spellings(id);
+    is_key constant boolean := EXISTS (
+        SELECT FROM unnest(findings) WHERE ordering_key = id OR ordering_key ~* spellings COLLATE "C");
+    most constant integer := CASE WHEN is_key THEN 1000 ELSE 10000 END;
     more acemq._finding;
 BEGIN
     IF cardinality(findings) <= most THEN
@@ -46,9 +66,9 @@ AS $$
              SELECT id, message_id, exchange, routing_key, ordering_key, attempts, last_error, created_at,
                     not_before, ladder_due_at, retired_at, published_at,
                     properties IS NOT NULL AND num_nonnulls(mandatory, reply_to) = 0 AS is_copy
-             FROM acemq.outbox WHERE %L IN (message_id, correlation_id, ordering_key)
+             FROM acemq.outbox WHERE %L IN (message_id, correlation_id, ordering_key) OR ordering_key ~* %L
              ORDER BY CASE WHEN published_at IS NULL THEN id ELSE 4611686018427387904 - id END LIMIT 10001
-             $q$, id), 'outbox'))
+             $q$, id, acemq._key_spellings(id)), 'outbox'))
          AS o (id bigint, message_id text, exchange text, routing_key text, ordering_key text,
                attempts integer, last_error text, created_at timestamptz, not_before timestamptz,
                ladder_due_at timestamptz, retired_at timestamptz, published_at timestamptz, is_copy boolean),
@@ -81,7 +101,9 @@ AS $$
          WHERE left(correlation_id, 100) = left($1, 100) AND correlation_id = $1 LIMIT 10001)
         UNION ALL
         (SELECT r.id FROM acemq.dead_letter r
-         WHERE left(ordering_key, 100) = left($1, 100) AND (ordering_key = $1) IS TRUE AND ordering_key IS NOT NULL
+         WHERE acemq._folded_key(ordering_key) = (SELECT acemq._folded_key($1 COLLATE "C"))
+           AND (ordering_key = $1 OR ordering_key ~* (SELECT acemq._key_spellings($1))) IS TRUE
+           AND ordering_key IS NOT NULL
          ORDER BY kind = 'held', r.id LIMIT 1001)))
     ORDER BY kind = 'held', d.id
 $$;
@@ -101,7 +123,10 @@ AS $$
            WHERE left(correlation_id, 100) = left($1, 100) AND correlation_id = $1 LIMIT 10001)
           UNION
           (SELECT * FROM acemq.repair
-           WHERE left(ordering_key, 100) = left($1, 100) AND ordering_key = $1 LIMIT 1001)) r
+           WHERE acemq._folded_key(ordering_key) = (SELECT acemq._folded_key($1 COLLATE "C"))
+             AND (ordering_key = $1 OR ordering_key ~* (SELECT acemq._key_spellings($1))) IS TRUE
+             AND ordering_key IS NOT NULL
+           LIMIT 1001)) r
     ORDER BY at DESC
 $$;
 COMMENT ON FUNCTION acemq._find_repairs IS 'internal: the rows of find_message() that come from acemq.repairs';

@@ -29,7 +29,10 @@ CREATE INDEX dead_letter_old_error_group ON acemq.dead_letter ((
     WHERE error_group IS NULL AND kind IN ('dead_lettered', 'parked');
 
 -- A search by key lists its dead letters first, however many messages wait behind them.
+-- The expression is that of _folded_key().
 DROP INDEX acemq.dead_letter_ordering_key;
 CREATE INDEX dead_letter_ordering_key
-    ON acemq.dead_letter (pg_catalog.left(ordering_key, 100), (kind = 'held'), id)
+    ON acemq.dead_letter (
+        pg_catalog.lower(pg_catalog.regexp_replace(pg_catalog.left(ordering_key, 100), '[.]0+$', '')),
+        (kind = 'held'), id)
     WHERE ordering_key IS NOT NULL;
