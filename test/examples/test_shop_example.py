@@ -44,7 +44,7 @@ def test_a_refund_waits_through_the_rollback(db):
     error = error_of(db.sql, text("definitions.sql")).diag.message_primary
     db.sql("ROLLBACK")
     added = set(re.findall("SELECT.*", text("definitions_rollback.sql"))) - set(text("definitions.sql").splitlines())
-    assert len(added) == 2 and all(line in error for line in added)
+    assert len(added) == 3 and all(line in error for line in added)
 
     db.sql(text("definitions_rollback.sql"))
     db.sql("""SELECT acemq.outbox_add('shop', 'order.refunded', '{"id": 1}')""")

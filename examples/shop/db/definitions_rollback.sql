@@ -1,4 +1,4 @@
--- The rollback of definitions_v3.sql. It is definitions.sql, with the two lines that its error asks for.
+-- The rollback of definitions_v3.sql. It is definitions.sql, with the lines that its error asks for.
 
 BEGIN;
 SELECT acemq.deploy_begin('shop');
@@ -17,6 +17,8 @@ SELECT acemq.consumer_define('mail', 'mail', 'queue_mail');
 -- Refunds keep arriving, and wait until a release can read them.
 SELECT acemq.bind('billing', 'shop', 'order.refunded');
 SELECT acemq.consumer_defer('billing', 'order.refunded');
+-- The events of mail have no schema, so acemq cannot rule out that it gets a refund.
+SELECT acemq.consumer_defer('mail', 'order.refunded');
 
 SELECT * FROM acemq.deploy_end();
 COMMIT;
