@@ -36,7 +36,7 @@ class Incident:
 
     @property
     def keeps_order(self):
-        return self.stops and self.options["stop_after"] == 1 and self.options["ordered_by"] is not None
+        return self.stops and self.options["stop_after"] == 1 and self.options["ordered_by"] != "none"
 
 
 def generate(seed, shares):
@@ -44,7 +44,7 @@ def generate(seed, shares):
     rng = random.Random(seed)
     on_error, stop_after, is_ordered = [("stop", 1, True), ("stop", 3, False), (None, 1, False), ("stop", 1, False),
                                         ("stop", 1, True), ("stop", 3, True), ("dead_letter", 1, True)][seed % 7]
-    options = {"on_error": on_error, "stop_after": stop_after, "ordered_by": "payload:key" if is_ordered else None,
+    options = {"on_error": on_error, "stop_after": stop_after, "ordered_by": "payload:key" if is_ordered else "none",
                "max_attempts": rng.choice([1, 3]), "retry_delay": "20 ms", "concurrency": rng.choice([1, 3]),
                "batch_size": rng.choice([None, 8]), "prefetch": rng.choice([10, 200]), "dead_letters": "table"}
     bad = list(range(MESSAGES)) if rng.random() < 0.5 else rng.sample(range(MESSAGES), rng.choice([1, 15]))
@@ -126,7 +126,7 @@ def test_a_bad_release(db, seed, shares):
     db.sql("CREATE TABLE effects (place bigint GENERATED ALWAYS AS IDENTITY, key int, n int)")
     with contextlib.ExitStack() as stack:
         # A stop must not depend on how often another process reads the definitions.
-        arguments = ["--lease=1s"] if incident.options["ordered_by"] else ["--poll-interval=2s"]
+        arguments = ["--lease=1s"] if incident.options["ordered_by"] != "none" else ["--poll-interval=2s"]
         others = [stack.enter_context(Relay(db, db.vhost, *arguments, command="consume", PGUSER="postgres"))
                   for _ in range(incident.processes - 1 if db.is_plain else 0)]
         release(db, incident, incident.bad)

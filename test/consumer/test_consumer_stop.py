@@ -223,7 +223,7 @@ def test_a_low_delivery_limit_warns_when_it_meets_an_ordered_consumer_that_stops
         assert warnings(queue, both, queue, both, "consumer_alter('c', prefetch => 5)") == expected
         assert warnings(both, queue) == expected
         assert warnings(queue, gaps, "consumer_alter('c', on_error => 'stop')") == expected
-        assert warnings(queue, defined(on_error="stop"), gaps) == 0
+        assert warnings(queue, defined(on_error="stop", ordered_by="none"), gaps) == 0
 
 
 @pytest.mark.long_only

@@ -19,7 +19,7 @@ long_only = pytest.mark.long_only
 @pytest.mark.parametrize("relays, options", [
     pytest.param(1, {}, id="one relay"),
     pytest.param(1, {"ordered_by": "payload:n"}, id="ordered", marks=long_only),
-    pytest.param(2, {"prefetch": 3}, id="two relays", marks=long_only)])
+    pytest.param(2, {"prefetch": 3, "ordered_by": "none"}, id="two relays", marks=long_only)])
 def test_a_backlog_passes_nginx_and_loses_no_attempt(db, app, relays, options, by_size):
     count = by_size(gate=30, release=200, long=1000)
     with Limiter(app, rate=20, burst=2) as limiter, contextlib.ExitStack() as running:

@@ -62,17 +62,17 @@ def test_a_misspelt_ordering_key_is_counted_and_reported(db):
         publish_all(db, [({}, {"headers": headers})] * count)
         return await_consumer(db, acked=before + count)["problem"]
 
-    consume(db, ordered_by="header:ordering_key")
-    assert send(9, **{"ordering-key": "a"}) is None
-    send(1, **{"ordering-key": "a"})
+    consume(db, ordered_by="header:tennant")
+    assert send(9, tenant="a") is None
+    send(1, tenant="a")
     await_finding(db, "consumers", "no recent message has had the key that ordered_by names")
 
-    call(db, "consumer_alter", "q", ordered_by="header:ordering-key")
+    call(db, "consumer_alter", "q", ordered_by="header:tenant")
     await_consumer(db, state="consuming", problem=None)
-    assert send(1, **{"ordering-key": "a"}) is None and send(99) is None
+    assert send(1, tenant="a") is None and send(99) is None
     send(1)
     await_finding(db, "consumers", "no recent message")
-    assert send(1, **{"ordering-key": "a"}) is None
+    assert send(1, tenant="a") is None
     assert metric(db, "acemq.consume.unordered.total") == {"q": 110}
 
 

@@ -60,7 +60,8 @@ def test_a_moving_consumer_waits_for_the_longest_heartbeat(db):
     def deploy(queue):
         db.sql(f"""BEGIN; SELECT acemq.deploy_begin(); SELECT acemq.declare_exchange('orders', 'topic');
                    SELECT acemq.declare_queue('{queue}'); SELECT acemq.bind('{queue}', 'orders', '#');
-                   SELECT acemq.consumer_define('q', '{queue}', 'handle'); SELECT acemq.deploy_end(); COMMIT""")
+                   SELECT acemq.consumer_define('q', '{queue}', 'handle', '{{"ordered_by": "none"}}');
+                   SELECT acemq.deploy_end(); COMMIT""")
         call(db, "topology_wait", "60 s")
 
     db.configure(heartbeat="1s", url=url(db, "?heartbeat=30"))
