@@ -29,9 +29,10 @@ VARIED = {"message_id": "message_id || n", "correlation_id": "correlation_id || 
 
 def copy_row(database, message_id, count):
     columns = [name for name in database.value("SELECT to_jsonb(d) FROM acemq.dead_letter d LIMIT 1") if name != "id"]
-    database.sql(f"""INSERT INTO acemq.dead_letter ({", ".join(columns)})
+    database.sql(f"""WITH original AS MATERIALIZED (SELECT * FROM acemq.dead_letter WHERE message_id = %s)
+                     INSERT INTO acemq.dead_letter ({", ".join(columns)})
                      SELECT {", ".join(VARIED.get(name, name) for name in columns)}
-                     FROM acemq.dead_letter, generate_series(1, %s) n WHERE message_id = %s""", (count, message_id))
+                     FROM original, generate_series(1, %s) n""", (message_id, count))
 
 
 def fill(stage, database):
