@@ -55,7 +55,7 @@ class Twin:
         """Which messages have taken effect, are dead letters, and wait as rows."""
         wanted = sorted(seen.split()), sorted(dead.split()), sorted(held.split()), is_stopped
         if not self.is_drained:
-            await_until(lambda: self.state() == wanted, 30, what=lambda: f"{wanted}, not {self.state()}")
+            await_until(lambda: self.state() == wanted, what=lambda: f"{wanted}, not {self.state()}")
         assert self.state() == wanted
 
     def cure(self):

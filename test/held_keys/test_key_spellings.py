@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from consuming import await_consumer, call
+from consuming import await_consumer, call, publish
 from failures import error_of
 
 pytestmark = pytest.mark.both_installs
@@ -45,6 +45,30 @@ def test_a_header_has_the_same_spellings_and_an_idempotency_key_has_not(twin):
     twin.expect("c1 c2 c3 c4", "a1 b1", "a2 b2")
 
 
+# As 3.0.0 has computed them: the lane from the key's text, and the rule from the host and the options.
+LANES_OF_3_0_0 = r"""
+    UPDATE acemq.dead_letter
+    SET lane = hashtextextended(ordering_key, 0),
+        lane_rule = (hashtextextended(%s || E' 6 payload:k\nid\nq', 0) << 32 >> 32)::integer | 1"""
+
+
+@pytest.mark.parametrize("twin", ["broker"], indirect=True)
+def test_another_spelling_waits_behind_rows_of_the_previous_release(twin):
+    db = twin.db
+    twin.start("a1 b1", ordered_by="payload:k")
+    for name, key in [("a1", "42.0"), ("b1", f'"{UUID.upper()}"'), ("a2", "42")]:
+        twin.send(name, f'"k": {key}')
+    twin.expect("", "a1 b1", "a2")
+    with db.relay_stopped():
+        db.sql(LANES_OF_3_0_0, ("acemq-relay" if db.is_plain else "extension",))
+        for name, key in [("a3", "42"), ("b2", f'"{UUID}"'), ("c1", "43")]:
+            twin.send(name, f'"k": {key}')
+    twin.expect("c1", "a1 b1", "a2 a3 b2")
+    twin.cure()
+    twin.expect("a1 a2 a3 b1 b2 c1")
+    assert (twin.order_of("a1 a2 a3"), twin.order_of("b1 b2")) == ("a1 a2 a3", "b1 b2")
+
+
 REFUSED_BY_JSONB = [r'"a\u0000b"', r'"\ud83d"', r'"\ude00 \ud83d"', "1e999999", r'{"\u0000": 1}']
 
 
@@ -82,18 +106,27 @@ def test_a_body_that_does_not_claim_to_be_json_waits_for_no_key(twin):
     twin.expect("b", "a")
 
 
-@pytest.mark.parametrize("ordered_by", [
-    "payload:o.k", pytest.param("header:k", marks=pytest.mark.long_only)])
-def test_null_is_no_key_but_a_missing_value_may_be_any(twin, ordered_by):
-    twin.start("null1 null2 missing", ordered_by=ordered_by)
-    twin.send("null1", '"o": {"k": null}', {"k": None})
-    twin.send("null2", '"o": null', {"k": None})
-    twin.send("null3", '"o": {"k": null}', {"k": None})
-    twin.send("keyed", '"o": {"k": "null"}', {"k": "null"})
+def test_null_is_no_key_but_a_missing_value_may_be_any(twin):
+    twin.start("null1 null2 missing", ordered_by="payload:o.k")
+    twin.send("null1", '"o": {"k": null}')
+    twin.send("null2", '"o": null')
+    twin.send("null3", '"o": {"k": null}')
+    twin.send("keyed", '"o": {"k": "null"}')
     twin.expect("null3 keyed", "null1 null2")
     assert twin.db.sql("SELECT DISTINCT ordering_key FROM acemq.dead_letters") == [(None,)]
     twin.send("missing", '"o": {}')
     twin.expect("null3 keyed", "null1 null2", is_stopped=True)
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("twin", ["broker"], indirect=True)
+def test_a_header_of_null_is_no_key(twin):
+    """Only another publisher sends one."""
+    twin.start("a", ordered_by="header:k")
+    await_consumer(twin.db, state="consuming")
+    for name in "ab":
+        publish(twin.db, {"name": name}, message_id=name, headers={"k": None})
+    twin.expect("b", "a")
 
 
 def test_null_is_a_value_in_a_compound_key(twin):
