@@ -84,7 +84,7 @@ def test_appending_and_the_purge_go_by_the_new_keys(db, name, options, key):
 def test_a_new_key_that_equals_the_old_key_of_a_row_does_not_delete_it(db):
     """A consumer without ordered_by leaves the keys of its rows as they are."""
     hold(db)
-    deploy(db, "q", {"ordered_by": None, "dead_letters": "table", "idempotency_key": "header:event"})
+    deploy(db, "q", {"ordered_by": "none", "idempotency_key": "header:event"})
     publish_all(db, [({"order": 2}, {"message_id": name, "headers": {"event": event}})
                      for name, event in [("2a", "1a"), ("2b", "1b")]])
     await_handled(db, "2a 2b")

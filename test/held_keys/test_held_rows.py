@@ -176,7 +176,7 @@ def test_expired_messages_and_requests_of_sagas_hold_nothing(db):
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("options, meanwhile", [({"ordered_by": "payload:half"}, [5]), ({"ordered_by": None}, [4, 5]),
+@pytest.mark.parametrize("options, meanwhile", [({"ordered_by": "payload:half"}, [5]), ({"ordered_by": "none"}, [4, 5]),
                                                 ({"ordered_by": "payload:missing"}, [4, 5])], ids=str)
 def test_lanes_follow_a_change_of_ordered_by(db, options, meanwhile):
     def send_halves(halves, first):
