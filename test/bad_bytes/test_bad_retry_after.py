@@ -10,7 +10,8 @@ from spoiling import spoiled
 pytestmark = pytest.mark.both_installs
 
 GOOD = [b"29.503", b"Sun Jan 10 2027 00:25:30 GMT+0900 (Japan Standard Time)"]
-UNREADABLE = [b"", b"soon", b"-5", b"1.5e", b"30,5", b"\xff\xfe", b"Sat, 09 Jan 2100 23:25:30 CST", b"2100-01-01T00:00:00"]
+UNREADABLE = [b"", b"soon", b"-5", b"1.5e", b"30,5", b"\xff\xfe", b"Sat, 09 Jan 2100 23:25:30 CST",
+              b"2100-01-01T00:00:00"]
 
 
 def is_header(value):

@@ -175,8 +175,9 @@ def test_retry_after_is_read_as_people_write_it(db, app, relay):
     define(db, max_attempts=1, ordered_by="payload:n")
     publish_numbers(db, range(len(values)))
     await_until(lambda: db.value("SELECT count(*) FROM acemq.dead_letter") == len(values))
-    assert db.sql("SELECT message_id FROM acemq.held_messages WHERE due_at - to_timestamp(%s) BETWEEN '-2 s' AND '1 min'"
-                  " ORDER BY message_id", (then,)) == [(f"m{n}",) for n in range(len(values))]
+    assert db.sql("SELECT message_id FROM acemq.held_messages"
+                  " WHERE due_at - to_timestamp(%s) BETWEEN '-2 s' AND '1 min' ORDER BY message_id",
+                  (then,)) == [(f"m{n}",) for n in range(len(values))]
 
 
 @pytest.mark.long_only

@@ -79,7 +79,8 @@ def test_every_check_has_a_rule_or_a_reason(tmp_path):
 def test_the_doctor_gives_each_finding_the_severity_of_its_rules(db):
     """No database can fail all checks at once, so the view gets the doctor's rows from the test."""
     def severities(failing_checks):
-        db.sql("""CREATE OR REPLACE FUNCTION acemq.doctor() RETURNS TABLE ("check" text, ok boolean, detail text, hint text)
+        db.sql("""CREATE OR REPLACE FUNCTION acemq.doctor()
+                  RETURNS TABLE ("check" text, ok boolean, detail text, hint text)
                   LANGUAGE sql AS $$ SELECT name, name <> ALL (%s), '', '' FROM unnest(%s) name $$""",
                (sorted(failing_checks), sorted(of_rules)))
         return dict(db.sql('SELECT "check", severity FROM acemq.checks WHERE severity IS NOT NULL'))
@@ -90,7 +91,8 @@ def test_the_doctor_gives_each_finding_the_severity_of_its_rules(db):
     assert [name for name, *_ in rows] == [name for (name,) in db.sql('SELECT "check" FROM acemq.doctor()')]
     assert {("not paused", False, "warning"), ("identity", True, None)} <= set(rows)
 
-    of_rules = {check: min((RULES[alert]["labels"]["severity"] for alert in re.findall(r"`(\w+)`", cell)), default="warning")
+    of_rules = {check: min((RULES[alert]["labels"]["severity"] for alert in re.findall(r"`(\w+)`", cell)),
+                           default="warning")
                 for check, cell in (PAGES | TICKETS).items()}
     unpaused = {check: severity for check, severity in of_rules.items() if check != "not paused"}
     assert severities(unpaused) == unpaused

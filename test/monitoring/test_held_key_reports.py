@@ -18,7 +18,8 @@ THREE_WAYS_TO_FAIL = """IF m.id IN (TABLE public.declined) THEN
 
 def metrics(db):
     return dict(db.sql("SELECT name, sum(value) FROM acemq.metrics"
-                       " WHERE name ~ '^acemq.(held.keys|held.messages|dead.letters)$' AND labels ->> 'consumer' = 'q' GROUP BY 1"))
+                       " WHERE name ~ '^acemq.(held.keys|held.messages|dead.letters)$'"
+                       " AND labels ->> 'consumer' = 'q' GROUP BY 1"))
 
 
 def found(db, text):
@@ -57,7 +58,8 @@ def test_only_a_dead_letter_makes_a_key_loud(db):
 
 def test_the_age_is_that_of_the_oldest_held_message(db):
     def age():
-        return db.value("SELECT value FROM acemq.metrics WHERE name = 'acemq.held.oldest.age' AND labels ->> 'consumer' = 'q'")
+        return db.value("SELECT value FROM acemq.metrics WHERE name = 'acemq.held.oldest.age'"
+                        " AND labels ->> 'consumer' = 'q'")
 
     start(db, "1a")
     send(db, "1a")

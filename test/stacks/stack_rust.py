@@ -105,8 +105,8 @@ THROWS = """
             let payload: Payload = serde_json::from_str(&message.payload.to_string())?;
             bail!(Rejected(serde_json::to_string(&payload.amounts)?))
         }
-        kind @ "envelope" =>
-            bail!(Rejected(format!("{} {} {} {kind}", message.id.as_deref().unwrap(), message.version, message.r#type))),
+        kind @ "envelope" => bail!(Rejected(
+            format!("{} {} {} {kind}", message.id.as_deref().unwrap(), message.version, message.r#type))),
         "rejected" => bail!(Rejected("no such customer".into())),
         "unavailable" => Err(Unavailable("the provider is down".into(), Duration::from_millis(29_500)))?,
         "postponed" => bail!(Postponed("not yet".into(), Duration::from_hours(24))),
