@@ -238,18 +238,19 @@ check_content(Admission *admission, Attempt *attempt, const Content *content, co
 {
 	WireBytes json;
 	Refusal refusal;
+	bool is_usable = attempt_check_content(attempt, content, key);
 
-	if (!attempt_check_content(attempt, content, key))
+	if (!is_usable && !attempt_lacks_key(attempt))
 		return false;
 	json = attempt_json_to_check(attempt, content);
 	if (json.data == NULL)
-		return true;
+		return is_usable;
 	admission->checked_schema = true;
 	handler_session_limit(attempt->consumer->timeout);
 	refusal = schema_refusal(admission, attempt, json, content->payload);
 	if (refusal.message != NULL)
 		attempt_refuse_payload(attempt, refusal.message, refusal.awaits);
-	return refusal.message == NULL;
+	return is_usable && refusal.message == NULL;
 }
 
 void

@@ -14,7 +14,9 @@
 #include "queue_watch.h"
 #include "topology/applier.h"
 
+#include "catalog/pg_type.h"
 #include "storage/lmgr.h"
+#include "utils/builtins.h"
 #include "utils/memutils.h"
 
 /* The casts make the result safe to read whatever the table's owner has altered. */
@@ -76,7 +78,10 @@ static SavedPlan add_positions = {
     " SELECT c.id, acemq._stream_start(c.stream_offset) FROM acemq.consumer c WHERE c.stream_offset IS NOT NULL"
     " AND NOT EXISTS (SELECT FROM acemq.consumer_position p WHERE p.consumer = c.id) ON CONFLICT DO NOTHING"};
 
-static SavedPlan poll_waiting = {"SELECT is_any_waiting, is_releasing FROM acemq._poll_waiting()"};
+static SavedPlan poll_waiting = {
+    "SELECT is_any_waiting, is_releasing, coalesce(memo::text, '') FROM acemq._poll_waiting(nullif($1, '')::jsonb)",
+    1,
+    {TEXTOID}};
 
 static const StoreTable consumer_table = {"consumer", .of_superuser = true};
 
@@ -164,6 +169,23 @@ is_fenced_now(void)
 	return fence_state() == FENCE_COPY;
 }
 
+/* Let the messages go on that have become readable.  See sql/common/consumer/waiting.sql. */
+static void
+look_after_waiting(Definitions *definitions)
+{
+	static char *memo = NULL;
+	Datum argument = CStringGetTextDatum(memo != NULL ? memo : "");
+	char *next_memo;
+
+	(void) saved_plan_run(&poll_waiting, &argument, NULL);
+	definitions->awaits_release = spi_bool(0, 1);
+	definitions->is_releasing = spi_bool(0, 2);
+	next_memo = MemoryContextStrdup(TopMemoryContext, spi_text(0, 3));
+	if (memo != NULL)
+		pfree(memo);
+	memo = next_memo;
+}
+
 /* For db_run(). */
 static void
 read_rows(void *arg)
@@ -175,9 +197,7 @@ read_rows(void *arg)
 	store_table_as_owner(&consumer_table, AccessShareLock, &save);
 	store_table_check(&store_consumer_position, AccessShareLock);
 	definitions->being_edited = is_being_edited();
-	(void) saved_plan_run(&poll_waiting, NULL, NULL);
-	definitions->awaits_release = spi_bool(0, 1);
-	definitions->is_releasing = spi_bool(0, 2);
+	look_after_waiting(definitions);
 	while (saved_plan_run(&select_consumers, NULL, NULL) > 0 && !is_fenced_now() && position_is_missing())
 		if (saved_plan_run(&add_positions, NULL, NULL) == 0)
 			elog(ERROR, "could not add the position of a stream reader");

@@ -83,12 +83,22 @@ attempt_refuse(Attempt *attempt, Cause cause, const char *reason)
 	attempt->cause = cause;
 }
 
+bool
+attempt_lacks_key(const Attempt *attempt)
+{
+	return attempt->cause == CAUSE_UNUSABLE && attempt->unkeyed && selector_names_field(attempt->consumer->key);
+}
+
 void
 attempt_refuse_payload(Attempt *attempt, const char *reason, const char *awaits)
 {
-	attempt_refuse(attempt, awaits != NULL ? CAUSE_UNKNOWN_VERSION : CAUSE_INVALID, reason);
+	if (!attempt_lacks_key(attempt))
+		attempt_refuse(attempt, CAUSE_INVALID, reason);
 	if (awaits != NULL)
+	{
+		attempt->cause = CAUSE_UNKNOWN_VERSION;
 		attempt->awaits = MemoryContextStrdup(attempt->memory, awaits);
+	}
 }
 
 const char *
@@ -199,7 +209,7 @@ attempt_json_to_check(const Attempt *attempt, const Content *content)
 	if (!content_has_schema(message) || !(content_type_is_json(label) || content_type_is_generic(label)) ||
 	    content_decode_json(message, &json, &too_large) != NULL)
 		return WIRE_ABSENT;
-	return json;
+	return attempt_lacks_key(attempt) ? wire_bytes("null") : json;
 }
 
 static void

@@ -68,6 +68,12 @@ extern void attempt_refuse_payload(Attempt *attempt, const char *reason, const c
 [[nodiscard]] extern bool attempt_check_envelope(Attempt *attempt);
 [[nodiscard]] extern bool attempt_check_content(Attempt *attempt, const Content *content, const char *key);
 
+/*
+ * Has attempt_check_content() refused it for a missing idempotency key?  A newer version may have the key
+ * elsewhere, so the host still checks its schema, though only to learn whether the version is known.
+ */
+extern bool attempt_lacks_key(const Attempt *attempt);
+
 /* The UTF-8 that the host must then check against the schema of the message's type; absent if there is none. */
 extern WireBytes attempt_json_to_check(const Attempt *attempt, const Content *content);
 

@@ -195,8 +195,9 @@ endpoint_call_take_admission(EndpointCall *call, const Admission *admission)
 		attempt_decide(attempt, VERDICT_DUPLICATE, NULL);
 	else if (strcmp(admission->state, "slow") == 0)
 		attempt_decide(attempt, VERDICT_RETRY, admission->problem);
-	else if (cause == CAUSE_UNKNOWN_VERSION)
-		attempt_refuse_payload(attempt, admission->problem, admission->request_body.data);
+	else if (cause == CAUSE_INVALID || cause == CAUSE_UNKNOWN_VERSION)
+		attempt_refuse_payload(attempt, admission->problem,
+		                       cause == CAUSE_INVALID ? NULL : admission->request_body.data);
 	else if (cause != CAUSE_NONE)
 		attempt_refuse(attempt, cause, admission->problem);
 	else if (admission->problem != NULL && content_type_is_json(attempt->message.properties.content_type))

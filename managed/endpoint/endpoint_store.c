@@ -400,7 +400,7 @@ store_admit(EndpointCall *call)
 	if (session->bytes >= JOB_BATCH_BYTES || !endpoint_call_read(call))
 		return;
 	caller = MemoryContextSwitchTo(session->memory);
-	if (call->attempt->verdict == VERDICT_ACCEPT)
+	if (call->attempt->verdict == VERDICT_ACCEPT || attempt_lacks_key(call->attempt))
 		json = attempt_json_to_check(call->attempt, &call->content);
 	if (json.data != NULL)
 		batches_add(&session->checks, BATCH_CHECK, call, json);

@@ -87,7 +87,7 @@ add_message(Batch *batch, const EndpointCall *call, WireBytes json)
 
 	parameter_array_add(batch->messages, WIRE_ABSENT);
 	start = batch->messages->len;
-	if (is_sent)
+	if (is_sent || json.data != NULL)
 	{
 		message_append(batch->messages, &attempt->message, &(Content){.body = needs_body ? content->body : WIRE_ABSENT},
 		               attempt->consumer->queue, attempt->job->header.redelivered);

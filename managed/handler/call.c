@@ -50,6 +50,7 @@ enum
 	COL_STATE,
 	COL_PROBLEM,
 	COL_SITE,
+	COL_AWAITS,
 	COL_OUTDATED_AT,
 	COL_SERVER
 };
@@ -704,6 +705,8 @@ take_examination(Call *call, const CallFailure *failure, const PGresult *row, Jo
 		attempt_decide(attempt, VERDICT_IN_PROGRESS, "its idempotency key is claimed");
 	else if (problem != NULL && attempt->verdict != VERDICT_EXPIRED && (needs_payload(attempt) || sent_payload))
 		return take_unreadable_payload(call, failure, problem);
+	else if (!PQgetisnull(row, 0, COL_AWAITS))
+		attempt_refuse_payload(attempt, attempt->reason, PQgetvalue(row, 0, COL_AWAITS));
 	else if (failure->error != NULL)
 	{
 		FailureFacts facts = facts_of(call, failure);
@@ -717,6 +720,17 @@ take_examination(Call *call, const CallFailure *failure, const PGresult *row, Jo
 	return CALL_DECIDED;
 }
 
+/* No call is made for a message that lacks its key, so its version is checked with the examination. */
+static WireBytes
+version_check(Call *call)
+{
+	if (!attempt_lacks_key(call->attempts[0]))
+		return WIRE_ABSENT;
+	call->checks = NULL;
+	add_check(call, 1, &call->content);
+	return call->checks != NULL ? parameter_of(call->checks) : WIRE_ABSENT;
+}
+
 /* Have the database examine a single message that has failed, or for which no call could be made. */
 static CallOutcome
 examine(Call *call, const CallFailure *failure, JobResult *report)
@@ -725,12 +739,12 @@ examine(Call *call, const CallFailure *failure, JobResult *report)
 	const JobHeader *job = &attempt->job->header;
 	Statement statement = {"SELECT e.*, CASE WHEN $6::int8 <> 0 THEN acemq._consume_outdated_at(true) END,"
 	                       " pg_catalog.pg_postmaster_start_time()"
-	                       " FROM acemq._consume_examine($1, $2, $3, $4, $5, $7) e",
-	                       7,
+	                       " FROM acemq._consume_examine($1, $2, $3, $4, $5, $7, $8) e",
+	                       8,
 	                       {(WireBytes){(const char *) &job->consumer, UUID_LEN}, parameter_int(job->generation),
 	                        wire_bytes(call->key), call->content.json,
 	                        wire_bytes(error_field(failure->error, PG_DIAG_CONTEXT)),
-	                        parameter_int(failure->error != NULL), wire_bytes(call->key_type)}};
+	                        parameter_int(failure->error != NULL), wire_bytes(call->key_type), version_check(call)}};
 	PGresult *row;
 	const char *error;
 	StoreResult result = database_try(&statement, 1, &row, &error);

@@ -143,6 +143,7 @@ AS $$
         '_consume_check(bytea[])',
         '_consume_end(text)',
         '_consume_examine(uuid, bigint, text, bytea, text)',
+        '_consume_examine(uuid, bigint, text, bytea, text, text)',
         '_consume_keys(uuid, bigint, text[], timestamptz)',
         '_consume_lease(text, interval, text)',
         '_consume_met_migration(pg_snapshot, text, text)',

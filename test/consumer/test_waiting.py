@@ -280,3 +280,15 @@ def test_the_doctor_also_names_the_rows_that_need_a_person(db):
     register(db, 2)
     assert ids(await_effects(db, 1)) == ["new"]
     assert hint(db, "dead letters").startswith("See their errors")
+
+
+@pytest.mark.long_only
+def test_a_newer_version_with_its_idempotency_key_elsewhere_waits(db):
+    consume(db, dead_letters="table", idempotency_key="payload:order")
+    publish_all(db, [({"number": 1}, paid(name, version)[1]) for name, version in [("new", 2), ("bad", 1)]])
+    await_consumer(db, rejected=2)
+    assert db.sql("SELECT message_id, cause, awaits_release FROM acemq.dead_letters ORDER BY 1") == [
+        ("bad", "unusable", False), ("new", "unknown_version", True)]
+    consume(db, dead_letters="table", idempotency_key="payload:number")
+    register(db, 2)
+    assert ids(await_effects(db, 1)) == ["new"]

@@ -70,3 +70,14 @@ def test_an_endpoint_gets_nothing_that_only_another_release_could_read(db, app, 
     assert db.value("SELECT count(*) FROM acemq.dead_letters WHERE awaits_release") == 4
     call(db, "consumer_resume", "q")
     await_consumer(db, acked=5)
+
+
+@pytest.mark.long_only
+def test_a_newer_version_with_its_idempotency_key_elsewhere_waits(db, app, relay):
+    define(db, dead_letters="table", idempotency_key="payload:order")
+    call(db, "schema_register_as", "paid", 1, "json-schema", '{"type": "object"}')
+    for version in 1, 2:
+        publish(db, {"number": 1}, type="paid", headers={"x-acemq-version": version})
+    await_consumer(db, rejected=2)
+    assert db.sql("SELECT version, cause, awaits_release FROM acemq.dead_letters ORDER BY 1") == [
+        (1, "unusable", False), (2, "unknown_version", True)]

@@ -192,6 +192,11 @@ SELECT acemq.dead_letter_ids(), acemq.dead_letter_ids(0, 10, 'group');
 -- == first_bodies
 :dead_letter; UPDATE acemq.dead_letter SET corrected_at = '2000-01-01' WHERE id = 0;
 SELECT acemq._purge_expired((acemq._purge_expired(NULL)).places);
+-- == waiting
+:dead_letter; UPDATE acemq.dead_letter SET awaits = '{"event": "e"}', consumer_id = gen_random_uuid() WHERE id = 0;
+SELECT acemq._release_in_turn(NULL, NULL);
+SELECT acemq._poll_waiting(), acemq._with_release_hint('rows', NULL);
+SELECT acemq._release_in_turn(NULL, NULL);
 -- == held_rows
 INSERT INTO acemq.dead_letter (id, attempts, consumer_id, consumer, run_as, queue, kind, headers, properties, body, lane)
 VALUES (0, 0, gen_random_uuid(), 'dropped', 'postgres', 'holding', 'held', '{}', '\x0000', '1', 7);

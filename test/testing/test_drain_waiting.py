@@ -60,3 +60,11 @@ def test_no_request_is_made_of_what_an_endpoint_cannot_read(app, on_error, unkno
     assert posted() == "a2 a1 b1"
     call(app, "consumer_defer", "q", "paid")
     assert posted() == ""
+
+
+def test_a_newer_version_with_its_idempotency_key_elsewhere_waits(app):
+    consume(app, dead_letters="table", idempotency_key="payload:order")
+    send(app)
+    drain(app)
+    assert app.sql("SELECT message_id, cause, awaits_release FROM acemq.dead_letters ORDER BY 1") == [
+        ("a1", "unusable", False), ("a2", "unknown_version", True), ("b1", "unusable", False)]

@@ -129,6 +129,8 @@ CREATE OR REPLACE FUNCTION acemq._consume_version(
 AS $$
 DECLARE
     leases text;
+    memo constant jsonb := nullif(current_setting('acemq_waiting.memo', true), '');
+    polled record;
 BEGIN
     PERFORM acemq._consume_check_owner();
     IF EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user AND ordered_by IS NOT NULL) THEN
@@ -136,7 +138,11 @@ BEGIN
         leases := ARRAY(SELECT (consumer, l.process, took_over) FROM acemq.consumer_lease l
                         ORDER BY consumer);
     END IF;
-    IF (acemq._poll_waiting()).is_releasing THEN
+    polled := acemq._poll_waiting(memo);
+    IF polled.memo IS DISTINCT FROM memo THEN
+        PERFORM set_config('acemq_waiting.memo', coalesce(polled.memo::text, ''), false);
+    END IF;
+    IF polled.is_releasing THEN
         RETURN NULL;  -- The program asks again soon.
     END IF;
     RETURN hashtextextended(concat(

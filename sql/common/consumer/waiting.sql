@@ -162,75 +162,78 @@ COMMENT ON FUNCTION acemq._adopt_waiting IS
     'internal: gives some waiting rows of a dropped consumer to the one that has its name, role and queue';
 
 -- An error, such as that of a user's trigger on the outbox, must not keep the host from reading its
--- consumers.
-CREATE OR REPLACE FUNCTION acemq._try_release(consumer uuid, awaits text, deadline timestamptz)
-    RETURNS boolean LANGUAGE plpgsql
+-- consumers.  It is logged unless it is the one that was `logged` last.
+CREATE OR REPLACE FUNCTION acemq._try_release(
+    consumer uuid, awaits text, deadline timestamptz, INOUT logged text, OUT has_released boolean)
+    LANGUAGE plpgsql
 AS $$
 DECLARE
     c acemq.consumer;
 BEGIN
+    has_released := false;
     SELECT * INTO c FROM acemq.consumer WHERE id = $1;
     IF NOT FOUND THEN
         PERFORM acemq._adopt_waiting(consumer, awaits);
-        RETURN false;
-    ELSIF c.stream_offset IS NOT NULL OR acemq._is_endpoint(c.handler)
-          OR NOT acemq._is_readable(c, awaits::jsonb) THEN
-        RETURN false;
+    ELSIF c.stream_offset IS NULL AND NOT acemq._is_endpoint(c.handler)
+          AND acemq._is_readable(c, awaits::jsonb) THEN
+        SELECT * INTO c FROM acemq.consumer WHERE id = $1 FOR NO KEY UPDATE SKIP LOCKED;
+        IF FOUND THEN
+            PERFORM acemq._release_rows(c, awaits, deadline);
+            has_released := true;
+        END IF;
     END IF;
-    SELECT * INTO c FROM acemq.consumer WHERE id = $1 FOR NO KEY UPDATE SKIP LOCKED;
-    IF NOT FOUND THEN
-        RETURN false;
-    END IF;
-    PERFORM acemq._release_rows(c, awaits, deadline);
-    RETURN true;
 EXCEPTION WHEN lock_not_available THEN
-    RETURN false;
+    RETURN;
 WHEN OTHERS THEN
-    IF SQLERRM IS DISTINCT FROM current_setting('acemq_waiting.logged', true) THEN
+    IF SQLERRM IS DISTINCT FROM logged THEN
         RAISE LOG 'acemq: could not release the waiting messages of consumer "%": %', c.name, SQLERRM;
-        PERFORM set_config('acemq_waiting.logged', SQLERRM, false);
     END IF;
-    RETURN false;
+    logged := SQLERRM;
 END $$;
 COMMENT ON FUNCTION acemq._try_release IS
-    'internal: _release_rows() for the poll; false if the rows still have to wait';
+    'internal: _release_rows() for the poll, if the rows can be read and their consumer is not locked';
 
--- This skips through the index from one awaited object to the next.  If time runs out, a setting of the
--- session keeps the place, so that each object has its turn however many there are.
-CREATE OR REPLACE FUNCTION acemq._release_in_turn(deadline timestamptz, OUT has_more boolean)
-    LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off
+-- This skips through the index from one awaited object to the next.  If time runs out, the next poll goes
+-- on from there, so that each object has its turn however many there are.  `memo` has that place and the
+-- last logged error.
+CREATE OR REPLACE FUNCTION acemq._release_in_turn(
+    deadline timestamptz, INOUT memo jsonb, OUT has_more boolean)
+    LANGUAGE plpgsql
 AS $$
 DECLARE
-    start constant text[] := '{00000000-0000-0000-0000-000000000000, ""}';
-    kept constant text[] := nullif(current_setting('acemq_waiting.place', true), '');
-    place text[] := coalesce(kept, start);
-    must_wrap boolean := kept IS NOT NULL;
+    before_all constant uuid := '00000000-0000-0000-0000-000000000000';
+    last_consumer uuid := coalesce((memo ->> 'consumer')::uuid, before_all);
+    last_awaits text := coalesce(memo ->> 'awaits', '');
+    must_wrap boolean := last_awaits <> '';
+    logged text := memo ->> 'logged';
+    tried record;
 BEGIN
     has_more := false;
     LOOP
-        SELECT ARRAY[consumer_id::text, awaits] INTO place FROM acemq.dead_letter
-        WHERE awaits IS NOT NULL AND (consumer_id, awaits) > (place[1]::uuid, place[2])
+        SELECT consumer_id, awaits INTO last_consumer, last_awaits FROM acemq.dead_letter
+        WHERE awaits IS NOT NULL AND (consumer_id, awaits) > (last_consumer, last_awaits)
         ORDER BY consumer_id, awaits LIMIT 1;
         IF FOUND THEN
-            has_more := acemq._try_release(place[1]::uuid, place[2], deadline) OR has_more;
+            tried := acemq._try_release(last_consumer, last_awaits, deadline, logged);
+            logged := tried.logged;
+            has_more := has_more OR tried.has_released;
             EXIT WHEN clock_timestamp() > deadline;
         ELSE
             EXIT WHEN NOT must_wrap;
-            must_wrap := false;
-            place := start;
+            SELECT false, before_all, '' INTO must_wrap, last_consumer, last_awaits;
         END IF;
     END LOOP;
-    IF place IS DISTINCT FROM kept THEN
-        PERFORM set_config('acemq_waiting.place', coalesce(place::text, ''), false);
-    END IF;
+    memo := nullif(jsonb_strip_nulls(jsonb_build_object(
+        'consumer', last_consumer, 'awaits', last_awaits, 'logged', logged)), '{}');
 END $$;
 COMMENT ON FUNCTION acemq._release_in_turn IS
     'internal: releases readable rows until the deadline, and tells whether more may follow';
 
 -- The host serves all its consumers from the loop that calls this, so it works for 20 ms at most, and
 -- waits for no lock on acemq.dead_letter.  A restore brings the rows before the schemas, and fences
--- the database.
-CREATE OR REPLACE FUNCTION acemq._poll_waiting(OUT is_any_waiting boolean, OUT is_releasing boolean)
+-- the database.  The caller passes the `memo` of one poll to the next.
+CREATE OR REPLACE FUNCTION acemq._poll_waiting(
+    INOUT memo jsonb = NULL, OUT is_any_waiting boolean, OUT is_releasing boolean)
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off SET lock_timeout = '10ms'
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 AS $$
@@ -251,7 +254,8 @@ BEGIN
     END;
     is_any_waiting := has_stops OR has_rows IS NOT FALSE;
     IF has_rows IS TRUE AND NOT acemq._is_fenced() THEN
-        is_releasing := acemq._release_in_turn(clock_timestamp() + interval '20 ms');
+        SELECT * INTO memo, is_releasing
+        FROM acemq._release_in_turn(clock_timestamp() + interval '20 ms', memo);
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._poll_waiting IS

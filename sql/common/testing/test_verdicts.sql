@@ -178,25 +178,35 @@ CREATE OR REPLACE FUNCTION acemq._test_refusal(c acemq.consumer, m acemq.message
 AS $$
 DECLARE
     event constant text := acemq._test_deferred_event(c, m);
+    lacks_key constant boolean := (key IS NULL AND c.idempotency_key ~ '(header|property|payload):') IS TRUE;
     checked bytea;
     refusal acemq._refusal;
 BEGIN
     IF event IS NOT NULL THEN
         SELECT 'deferred', format('the consumer defers the event "%s"', event),
                jsonb_build_object('event', event) INTO cause, reason, awaits;
-    ELSIF key IS NULL AND c.idempotency_key ~ '(header|property|payload):' THEN
+        RETURN;
+    ELSIF lacks_key THEN
         SELECT 'unusable', format('its idempotency key %s is missing', c.idempotency_key) INTO cause, reason;
     ELSIF c.mode = 'serve' AND m.reply_to IS NULL THEN
         SELECT 'unusable', 'the request has no reply address' INTO cause, reason;
-    ELSIF m.payload IS NOT NULL AND concat(m.content_type) !~* 'vnd[.]acemq[.]avro' THEN
+        RETURN;
+    END IF;
+
+    IF m.payload IS NOT NULL AND concat(m.content_type) !~* 'vnd[.]acemq[.]avro' THEN
         checked := convert_to(m.payload::text, 'UTF8');
     ELSIF c.takes_message AND acemq._is_generic_type(m.content_type) THEN
         checked := m.body;
+    ELSE
+        RETURN;
     END IF;
-    IF checked IS NOT NULL THEN
-        refusal := acemq._received_refusal(c.deploy COLLATE "default", m.type, m.version, checked,
-                                           acemq._schema_envelope(m, c.name, c.mode = 'saga'));
-        SELECT acemq._refusal_cause(refusal), refusal.message, refusal.awaits INTO cause, reason, awaits;
+    -- As attempt_lacks_key() explains, only the version of such a message is checked.
+    refusal := acemq._received_refusal(
+        c.deploy COLLATE "default", m.type, m.version, CASE WHEN lacks_key THEN 'null' ELSE checked END,
+        acemq._schema_envelope(m, c.name, c.mode = 'saga'));
+    IF NOT lacks_key OR refusal.awaits IS NOT NULL THEN
+        SELECT acemq._refusal_cause(refusal), coalesce(reason, refusal.message), refusal.awaits
+        INTO cause, reason, awaits;
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._test_refusal IS
