@@ -2,6 +2,7 @@
 
 import json
 import time
+import uuid
 
 import pika
 
@@ -20,7 +21,7 @@ class History:
     def __init__(self, site, generator, keys=12, burst=25, wait=60):
         self.site, self.generator, self.model = site, generator, Model()
         self.keys, self.burst, self.wait = keys, burst, wait
-        self.queue, self.name, self.selector, self.is_split = "orders.0", "billing", "payload:key", False
+        self.queue, self.name, self.selector, self.is_split = "orders.0", "billing", "payload:number", False
         self.taken = []
         self.deploy()
 
@@ -39,11 +40,18 @@ class History:
     # -- senders ------------------------------------------------------------
 
     def new_message(self, key, plan):
+        """The model goes by `key`.  The consumer goes by its number or its alias, in one of their spellings."""
         message_id = f"m{len(self.model.payloads)}"
-        self.model.send(message_id, {"key": key, "alias": f"order {key}", "plan": plan, "sent": time.time()})
+        alias = str(uuid.uuid5(uuid.NAMESPACE_OID, str(key)))
+        spelled = {"number": self.generator.choice([key, float(key), str(key), f"{key}.0"]),
+                   "alias": self.generator.choice([alias, alias.upper()])}
+        self.model.send(message_id, {"key": key, **spelled, "plan": plan, "sent": time.time()})
         return message_id
 
     def send_burst(self):
+        self.publish(self.new_burst())
+
+    def new_burst(self):
         """One message in ten is sent again: a recent one, or one that has needed a person."""
         ids = []
         for plan in self.generator.choices(list(self.plans), self.plans.values(), k=self.burst):
@@ -51,7 +59,7 @@ class History:
             if self.has_idempotency_key and self.generator.random() < 0.1:
                 troubled = [sent for sent, payload in self.model.payloads.items() if payload["plan"] != "good"]
                 ids.append(self.generator.choice(self.generator.choice([ids, troubled or ids])))
-        self.publish(ids)
+        return ids
 
     def address(self, message_id):
         """The routing key and the headers."""
@@ -157,13 +165,19 @@ class History:
         self.queue = self.generator.choice([f"orders.{n}" for n in range(3) if f"orders.{n}" != self.queue])
         self.deploy(may_warn=not self.has_idempotency_key)
 
+    def move_and_kill_broker(self):
+        """The old queue may still have messages, and the new one has its first."""
+        self.move()
+        self.send_burst()
+        self.site.kill_broker()
+
     def rename(self):
         self.name = "invoicing" if self.name == "billing" else "billing"
         self.deploy()
 
     def change_selector(self):
         """The keys are the same ones under other names, so the stored lanes are stale."""
-        self.selector = "payload:alias" if self.selector == "payload:key" else "payload:key"
+        self.selector = "payload:alias" if self.selector == "payload:number" else "payload:number"
         self.deploy()
 
     def split_or_merge(self):
@@ -243,6 +257,54 @@ class RepeatingHistory(KeylessHistory):
     def observe(self):
         done, holders, waiting = super().observe()
         return done, holders, waiting - done - holders
+
+
+class DefaultHistory(History):
+    """The consumer has the default order.  A third of the messages have no key, so each is a key of the model.
+
+    The operator leaves their dead letters until the end, because they must hold up nothing.
+    """
+
+    def __init__(self, *arguments, **options):
+        self.unordered = set()
+        super().__init__(*arguments, **options)
+
+    def options(self):
+        return {name: value for name, value in super().options().items() if name != "ordered_by"}
+
+    def send_burst(self):
+        plans = self.generator.choices(["good", "flaky", "early", "bug"], [80, 7, 4, 9], k=self.burst // 2)
+        ids = [self.new_message(self.keys + len(self.model.payloads), plan) for plan in plans]
+        self.unordered.update(ids)
+        ids += self.new_burst()
+        self.publish(self.interleaved(ids))
+
+    def interleaved(self, ids):
+        """Those with a key keep their order."""
+        mixed = [message_id for message_id in ids if message_id not in self.unordered]
+        for message_id in sorted(self.unordered.intersection(ids)):
+            mixed.insert(self.generator.randint(0, len(mixed)), message_id)
+        return mixed
+
+    def address(self, message_id):
+        route, _ = super().address(message_id)
+        number = self.model.payloads[message_id]["number"]
+        return route, None if message_id in self.unordered else {"ordering-key": str(number)}
+
+    def dead_letters(self):
+        return [row for row in super().dead_letters() if row[1] not in self.unordered]
+
+    def observe(self):
+        done, holders, waiting = super().observe()
+        assert not self.unordered & (holders | waiting), "a message without a key has a lane"
+        return done, holders | self.unordered & {message_id for _, message_id, _ in super().dead_letters()}, waiting
+
+    def finish(self):
+        self.rest()
+        for message_id in self.unordered & self.model.bad:
+            self.fix(message_id)
+        self.site.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters WHERE ordering_key IS NULL")
+        super().finish()
 
 
 class PipelineHistory(History):

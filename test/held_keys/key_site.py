@@ -158,6 +158,12 @@ class Site:
     def restart_broker(self, _):
         self.vhost.broker.restart()
 
+    def kill_broker(self):
+        """RabbitMQ 3.10 saves the names of new queues late, and after a kill it would never start those again."""
+        self.vhost.broker.eval("mnesia:sync_log(), [dets:sync(Table) || Table <- dets:all()]")
+        self.vhost.broker.kill()
+        self.vhost.broker.start()
+
     def crash_server(self, _):
         self.db.cluster.restart("immediate")
 

@@ -7,13 +7,13 @@ import random
 import pytest
 
 from checks import await_until
-from key_history import History, KeylessHistory, PipelineHistory, RepeatingHistory
+from key_history import DefaultHistory, History, KeylessHistory, PipelineHistory, RepeatingHistory
 from key_site import Site
 
 SEEDS = [int(seed) for seed in os.environ.get("ACEMQ_SEEDS", "1").split()]
 KINDS = ["single", "batch", "endpoint"]
 FAULTS = ["kill", "kill", "freeze", "cut_connections", "restart_broker", "crash_server", "failover"]
-DEPLOYS = ["move", "rename", "change_selector", "split_or_merge", "split_or_merge"]
+DEPLOYS = ["move", "move_and_kill_broker", "rename", "change_selector", "split_or_merge", "split_or_merge"]
 CALM = ["pause", "rest"]
 
 
@@ -50,6 +50,22 @@ def test_a_short_history(new_site):
 @pytest.mark.parametrize("kind", KINDS)
 def test_faults_and_deploys(new_site, kind, seed, long_run):
     live(new_site(kind), f"{kind} {seed}", (FAULTS + DEPLOYS + CALM) * (4 if long_run else 1))
+
+
+@pytest.mark.long_only
+@pytest.mark.both_installs
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("kind", ["single", "endpoint"])
+def test_the_default_order_beside_messages_without_a_key(new_site, kind, seed, long_run):
+    steps = [step for step in FAULTS + DEPLOYS + CALM if step != "change_selector"]
+    live(new_site(kind), f"default {kind} {seed}", steps * (4 if long_run else 1), DefaultHistory)
+
+
+@pytest.mark.long_only
+@pytest.mark.both_installs
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_broker_dies_after_each_move(new_site, seed, long_run):
+    live(new_site("single"), f"killed {seed}", ["move_and_kill_broker"] * (12 if long_run else 3))
 
 
 @pytest.mark.long_only
