@@ -349,9 +349,9 @@ write_table(const char *name, const char *statement)
 Datum
 acemq_test_reset(PG_FUNCTION_ARGS)
 {
-	static const char *const tables[] = {
-	    "outbox",          "idempotency",  "claim_check",  "saga_run",           "dead_letter", "former_queue",
-	    "former_consumer", "test_arrival", "saga_failure", "idempotency_result", "state"};
+	static const char *const tables[] = {"outbox",       "idempotency",        "claim_check",     "saga_run",
+	                                     "dead_letter",  "former_queue",       "former_consumer", "test_arrival",
+	                                     "saga_failure", "idempotency_result", "state",           "repair"};
 
 	PreventCommandIfReadOnly("acemq.test_reset()");
 	SPI_connect();

@@ -190,7 +190,7 @@ SELECT acemq.dead_letter_restore(currval('acemq.dead_letter_id_seq'));
 -- == dead_letter_ids
 SELECT acemq.dead_letter_ids(), acemq.dead_letter_ids(0, 10, 'group');
 -- == first_bodies
-:dead_letter; UPDATE acemq.dead_letter SET corrected_at = '2000-01-01' WHERE id = 0;
+:dead_letter; UPDATE acemq.dead_letter SET corrected_at = '2000-01-01', first_body = '0' WHERE id = 0;
 SELECT acemq._purge_expired((acemq._purge_expired(NULL)).places);
 -- == waiting
 :dead_letter; UPDATE acemq.dead_letter SET awaits = '{"event": "e"}', consumer_id = gen_random_uuid() WHERE id = 0;

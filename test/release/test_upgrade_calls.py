@@ -131,7 +131,14 @@ id FROM acemq.test_queue('r') -> dead
 count(*) FROM acemq.held_messages -> 0
 acemq.dead_letter_retry(id) FROM acemq.dead_letters -> true
 outcome FROM acemq.test_drain() -> dead_lettered
+acemq.dead_letter_check(id, '1') IS NULL FROM acemq.dead_letters -> true
+acemq.dead_letter_restore(id) FROM acemq.dead_letters -> false
+letters = (SELECT count(*) FROM acemq.dead_letter_ids()) FROM acemq.dead_letter_groups -> true
 acemq.dead_letter_discard(id) FROM acemq.dead_letters -> true
+action FROM acemq.repairs -> discarded
+view_name FROM acemq.find_message_rows('dead') WHERE state = 'discarded' -> repairs
+count(*) FROM acemq.outbox_body(0) -> 0
+acemq.outbox_retention() IS NOT NULL -> true
 acemq.declare_queue('route'); SELECT acemq.consumer_define('route', 'route', 'acemq.endpoint') ->
 acemq.outbox_add('', 'route', '1', message_id => 'posted') -> posted
 body::jsonb ->> 'key' FROM acemq.test_requests('route') -> route:posted

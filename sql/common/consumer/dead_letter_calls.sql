@@ -53,8 +53,8 @@ CREATE OR REPLACE FUNCTION acemq._dead_letter_take(caller name, id bigint) RETUR
 DECLARE
     taken acemq.dead_letter;
 BEGIN
-    -- With "lane IS NULL" the planner could take the index of the retention.
-    DELETE FROM acemq.dead_letter d WHERE d.id = id AND num_nonnulls(d.lane) = 0 AND d.kind <> 'retried'
+    -- Without IS TRUE the planner could take the index of the retention.
+    DELETE FROM acemq.dead_letter d WHERE d.id = id AND (d.lane IS NULL AND d.kind <> 'retried') IS TRUE
     RETURNING d.* INTO taken;
     IF NOT FOUND THEN
         RETURN acemq._dead_letter_lock(caller, id);

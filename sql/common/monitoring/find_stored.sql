@@ -116,8 +116,10 @@ AS $$
     SELECT message_id, action, at, coalesce('consumer ' || consumer, 'queue ' || queue, 'outbox'),
            format('by role "%s"', role) || CASE WHEN login <> role THEN format(' (session user "%s")', login) ELSE '' END,
            consumer, ordering_key, role, 'repairs', r.id
-    FROM ((SELECT r.* FROM unnest(ARRAY(SELECT unnest($2) UNION SELECT $1)) wanted, acemq.repair r
-           WHERE left(message_id, 100) = left(wanted, 100) AND message_id = wanted LIMIT 10001)
+    FROM ((SELECT * FROM acemq.repair
+           WHERE left(message_id, 100) = ANY (ARRAY(SELECT left(unnest($2 || $1), 100)))
+             AND (message_id IN (SELECT unnest($2 || $1))) IS TRUE
+           LIMIT 10001)
           UNION
           (SELECT * FROM acemq.repair
            WHERE left(correlation_id, 100) = left($1, 100) AND correlation_id = $1 LIMIT 10001)

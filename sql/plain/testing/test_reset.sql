@@ -9,6 +9,7 @@ AS $$
     DELETE FROM acemq.idempotency_result;
     DELETE FROM acemq.claim_check;
     DELETE FROM acemq.dead_letter;
+    DELETE FROM acemq.repair;
     DELETE FROM acemq.state;
     UPDATE acemq.consumer SET moving_from = NULL WHERE moving_from IS NOT NULL;
     UPDATE acemq.consumer SET stopped = NULL, skips = NULL, drain_failures = NULL
