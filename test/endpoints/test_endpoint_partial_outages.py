@@ -71,7 +71,11 @@ def test_a_message_without_a_second_try_is_a_problem_until_it_is_accepted(db, bi
     billing.relay.await_log(f"has a problem: {PROBLEM}")
 
     billing.answer = ACCEPTED
-    db.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.held_messages; UPDATE acemq.outbox SET not_before = now()")
+    if options == ORDERED:
+        db.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.held_messages")
+    else:
+        db.sql("UPDATE acemq.outbox SET not_before = now()")
+        db.restart_worker(60)  # The sender remembers when its next message is due.
     await_consumer(db, wait=30, acked=4, problem=None)  # A minute later it would end anyway.
 
 
