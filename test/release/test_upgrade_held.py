@@ -38,7 +38,7 @@ def test_an_unchanged_file_deploys_without_a_warning_and_old_dead_letters_hold_n
         assert {on_error for _, on_error in db.sql(OPTIONS)} == {"stop"}
 
         session = db.connect(True)
-        assert fetch(session, FILE) == [("changed", "limited"), ("changed", "rows")]
+        assert fetch(session, FILE) == [("changed", "limited"), ("changed", "rows"), ("changed", "stops")]
         assert fetch(session, FILE) == [] and all("gets new defaults" in notice for notice in session.notices)
         assert db.sql(OPTIONS) == [("created", "stop"), ("limited", "hold"), ("rows", "hold"), ("stops", "stop")]
         assert db.sql("SELECT ordering_key, held FROM acemq.dead_letters") == [(None, None)]
