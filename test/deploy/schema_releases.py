@@ -89,7 +89,8 @@ class Releases:
         self.shop, self.books, self.history, self.options = shop, books, history, options
         self.sent = 0
         self.has_had_schemas = False
-        books.sql('CREATE TABLE booked (n serial, number integer, "order" text, type text, version integer, reader integer)')
+        books.sql('CREATE TABLE booked (n serial, number integer, "order" text, type text, version integer,'
+                  ' reader integer)')
         for release in range(begin + 1):
             self.release_sender(release)
         self.release_receiver(begin)
@@ -121,9 +122,10 @@ class Releases:
 
     def send(self, count=1, orders=3):
         """Without `orders`, each message has an order of its own."""
-        self.shop.sql("""SELECT acemq.outbox_add('orders', %s, %s::jsonb || jsonb_build_object('order', coalesce(n %% %s, -n)),
-                                                 version => %s, message_id => n::text, ordering_key => 'all')
-                         FROM generate_series(%s, %s) n""",
+        self.shop.sql("""
+            SELECT acemq.outbox_add('orders', %s, %s::jsonb || jsonb_build_object('order', coalesce(n %% %s, -n)),
+                                    version => %s, message_id => n::text, ordering_key => 'all')
+            FROM generate_series(%s, %s) n""",
                       (self.sends.subject, self.sends.payload(), orders, self.sends.version, self.sent + 1,
                        self.sent + count))
         self.sent += count
@@ -164,7 +166,7 @@ class Releases:
     def check_all_are_booked(self):
         everything = dict.fromkeys(range(1, self.sent + 1), "booked")
         await_until(lambda: self.places() == everything, WAIT,
-                    lambda: str({number: self.places().get(number) for number, _ in everything.items() - self.places().items()}))
+                    lambda: f"these differ: {sorted(everything.items() ^ self.places().items())}")
         booked = self.books.sql('SELECT "order", number FROM booked ORDER BY n')
         assert len(booked) == self.sent and self.misread() == []
         assert self.books.sql("SELECT FROM acemq.dead_letters UNION ALL SELECT FROM acemq.held_messages") == []

@@ -21,8 +21,8 @@ ODD = "E'it''s\\012\\077'"
 # id: (the newer file, the older one, the lines for a rollback, those if it is meant)
 OMISSIONS = {
     "an event": (BOTH_KEYS, BILLING, ["bind('a', 'orders', 'paid')", DEFER], [unbind("a", "paid")]),
-    "a subscriber": (BILLING + AUDIT, BILLING, ["declare_queue('b', type => 'classic')", "bind('b', 'orders', 'placed')"],
-                     [unbind("b")]),
+    "a subscriber": (BILLING + AUDIT, BILLING,
+                     ["declare_queue('b', type => 'classic')", "bind('b', 'orders', 'placed')"], [unbind("b")]),
     "an event, and a new queue": (unordered("b", keys=["placed", "paid"]), unordered("a"),
                                   ["bind('a', 'orders', 'paid')", DEFER], [unbind("b", "paid")]),
     "a subscriber, and a new queue": (service("c") + AUDIT, BILLING,

@@ -46,7 +46,8 @@ def test_a_shared_scope_is_retired_without_repeating_or_skipping_a_message(db):
     await_events(1, 2, 3, 3)
 
     copy_back = retire[:retire.index(";")].replace("'^orders:', 'payments:'", "'^payments:', 'orders:'")
-    run(widened.replace("bind('payments', 'shop', 'order.placed')", "unbind('payments', 'shop', 'order.placed')"), pause)
+    added = "bind('payments', 'shop', 'order.placed')"
+    run(widened.replace(added, "un" + added), pause)
     await_consumer(db, "payments", state="paused", in_flight=0)
     run(copy_back.replace("message_id, 'orders:'", "message_id, 'payments:'"), share,
         "SELECT acemq.consumer_resume('payments')", merge)

@@ -90,7 +90,8 @@ def restored(old, install, how, path):
     owner = OWNER if install == "plain" else "postgres"
     data_only = ["--data-only"] * (how == "data only")
     client(old, "pg_dump", *data_only, "--file", path)
-    with plain_database(old.cluster, "copy", install=False) as db, contextlib.closing(db.connect(True, user=owner)) as session:
+    with (plain_database(old.cluster, "copy", install=False) as db,
+          contextlib.closing(db.connect(True, user=owner)) as session):
         if data_only:
             fetch(session, script() if install == "plain" else "CREATE EXTENSION acemq")
             for (definition,) in old.sql("SELECT pg_get_functiondef(oid) FROM pg_proc"
