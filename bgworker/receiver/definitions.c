@@ -5,6 +5,7 @@
 #include "host/definitions.h"
 
 #include "base/utf8.h"
+#include "config/settings.h"
 #include "db/our_table.h"
 #include "db/saved_plan.h"
 #include "fence/fence.h"
@@ -177,6 +178,10 @@ look_after_waiting(Definitions *definitions)
 	Datum argument = CStringGetTextDatum(memo != NULL ? memo : "");
 	char *next_memo;
 
+	/* A database without a broker may be a test's, where only test_drain() may move messages. */
+	definitions->awaits_release = definitions->is_releasing = false;
+	if (acemq_url == NULL || acemq_url[0] == '\0')
+		return;
 	(void) saved_plan_run(&poll_waiting, &argument, NULL);
 	definitions->awaits_release = spi_bool(0, 1);
 	definitions->is_releasing = spi_bool(0, 2);
