@@ -6,4 +6,4 @@ SELECT acemq._extension_created();
 -- be able to dump its structure.
 GRANT USAGE ON SCHEMA acemq TO pg_database_owner;
 GRANT SELECT ON SEQUENCE acemq.outbox_id_seq, acemq.dead_letter_id_seq, acemq.state_lastval,
-    acemq.consumer_flush TO pg_database_owner;
+    acemq.consumer_flush, acemq.repair_id_seq TO pg_database_owner;
