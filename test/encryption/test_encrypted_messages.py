@@ -52,8 +52,9 @@ def test_without_the_key_file_the_messages_wait(db, ordered_by):
     bodies = [seal("k", b"x") for _ in range(5)]
     send(db, bodies)
     assert "acemq.key_file" in await_consumer(db, state="stopped")["problem"]
-    assert not db.value("SELECT ok FROM acemq.doctor() WHERE \"check\" = 'consumers'")
     await_until(lambda: calls(db) >= 5 * (1 if ordered_by else 3), WAIT, "it has tried again several times")
+    # After the first failure it subscribes once more, and looks healthy for that moment.
+    assert not db.value("SELECT ok FROM acemq.doctor() WHERE \"check\" = 'consumers'")
 
     write_keys(db.cluster, line("postgres", "k"))
     effects = await_effects(db, 5)
