@@ -150,7 +150,7 @@ fail_for_privilege(ConsoleConnection *connection)
 	char *literal = PQescapeLiteral(connection->conn, role, strlen(role));
 
 	snprintf(message, sizeof(message), "role \"%s\" lacks the privilege set \"operator\"", role);
-	snprintf(hint, sizeof(hint), "Let acemq's owner run SELECT acemq.grant_access(%s, 'operator').",
+	snprintf(hint, sizeof(hint), "Let acemq's owner call acemq.grant_access(%s, 'operator').",
 	         literal != NULL ? literal : "ROLE");
 	PQfreemem(literal);
 	fail(connection, NO_PRIVILEGE, message, NULL, hint);
