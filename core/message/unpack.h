@@ -11,15 +11,6 @@
 [[nodiscard]] extern const char *content_unpack(const Received *message, WireBytes *bytes, bool *too_large);
 [[nodiscard]] extern const char *content_decode_json(const Received *message, WireBytes *bytes, bool *too_large);
 
-/* Some .NET publishers begin UTF-8 with a byte order mark, and RFC 8259 lets a parser ignore it. */
-static inline WireBytes
-content_without_bom(WireBytes json)
-{
-	if (json.len >= UTF8_BOM_LEN && memcmp(json.data, UTF8_BOM, UTF8_BOM_LEN) == 0)
-		return (WireBytes){json.data + UTF8_BOM_LEN, json.len - UTF8_BOM_LEN};
-	return json;
-}
-
 /* Does it begin like a JSON object, array or string? */
 extern bool content_resembles_json(WireBytes bytes);
 

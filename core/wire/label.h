@@ -23,4 +23,13 @@ extern bool content_type_is_generic(WireBytes content_type);
 /* Is it this media type, whatever its case and parameters? */
 extern bool content_type_is(WireBytes content_type, const char *media_type);
 
+/* Some .NET publishers begin UTF-8 with a byte order mark, and RFC 8259 lets a parser ignore it. */
+static inline WireBytes
+content_without_bom(WireBytes json)
+{
+	if (json.len >= UTF8_BOM_LEN && memcmp(json.data, UTF8_BOM, UTF8_BOM_LEN) == 0)
+		return (WireBytes){json.data + UTF8_BOM_LEN, json.len - UTF8_BOM_LEN};
+	return json;
+}
+
 #endif /* ACEMQ_LABEL_H */

@@ -7,7 +7,7 @@
  */
 #include "body_json.h"
 
-#include "message/unpack.h"
+#include "wire/label.h"
 
 #include "mb/pg_wchar.h"
 #include "utils/builtins.h"
