@@ -67,7 +67,8 @@ read_deferred(int column, Definition *consumer)
 	WireTable object = {0};
 
 	read_object(column, &object);
-	consumer->deferred = (WireTable){object.fields[0].value.list.items, object.fields[0].value.list.count};
+	if (object.count > 0)
+		consumer->deferred = (WireTable){object.fields[0].value.list.items, object.fields[0].value.list.count};
 }
 
 /* The result of select_consumer, in the current memory context. */

@@ -53,7 +53,8 @@ def test_a_handler_cannot_pose_as_acemq(db):
     # The name of the handler begins like those of acemq's own functions.
     consume(db, POSER, queue="consume_q", dead_letters="table", ordered_by="id", max_attempts=1)
     publish_all(db, [({}, {"message_id": name}) for name in ("text", "discarded", "marks", "good")], "consume_q")
-    assert await_causes(db, 3) == [("discarded", "rejected", False), ("marks", "failed", False), ("text", "failed", False)]
+    assert await_causes(db, 3) == [("discarded", "rejected", False), ("marks", "failed", False),
+                                   ("text", "failed", False)]
     assert await_effects(db, 1)[0]["id"] == "good"
 
 
@@ -72,7 +73,8 @@ def test_a_stop_has_its_cause_and_a_skip_keeps_it(db):
     ("could not be handled: only 204 accepts a message, but the endpoint answered 200", "not_204"),
     ("the handler rejected it: " + DISCARDED, None)])
 def test_a_dead_letter_of_an_earlier_release_gets_its_cause_from_its_text(module_db, error, cause):
-    assert module_db.sql("SELECT acemq._cause(NULL, %s), acemq._cause('failed', %s)", (error, error)) == [(cause, "failed")]
+    causes = module_db.sql("SELECT acemq._cause(NULL, %s), acemq._cause('failed', %s)", (error, error))
+    assert causes == [(cause, "failed")]
 
 
 @pytest.mark.parametrize("tail, facts", [
@@ -82,7 +84,8 @@ def test_a_stop_of_an_earlier_release_gets_what_it_awaits(module_db, tail, facts
     call(module_db, "schema_register_as", "paid", 1, "json-schema", "{}")
     error = f"could not be handled: {UNKNOWN}{tail}"
     of_queue, of_stream, of_handler = module_db.sql(
-        "SELECT acemq._stop_record(%s, NULL, NULL), acemq._stop_record(NULL, %s, NULL), acemq._stop_record(%s, NULL, NULL)",
+        "SELECT acemq._stop_record(%s, NULL, NULL), acemq._stop_record(NULL, %s, NULL),"
+        " acemq._stop_record(%s, NULL, NULL)",
         (json.dumps({"message": "7", "error": error}), "failed at offset 7: " + error,
          json.dumps({"error": "exhausted 1 attempt: " + error})))[0]
     assert of_queue == of_stream == {"message": "7", "error": error, "cause": "unknown_version",

@@ -2,7 +2,7 @@
 
 import pytest
 
-from consuming import publish, role
+from consuming import publish
 from dead_rows import await_rows, consume_to_table
 from failures import error_of
 

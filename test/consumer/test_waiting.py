@@ -90,7 +90,8 @@ def test_a_deferred_event_waits_whatever_its_body(db, options):
     db.sql("SELECT acemq.declare_exchange('e'), acemq.declare_queue('q', 'classic'), acemq.bind('q', 'e', '#')")
     db.sql("SELECT acemq.topology_wait('1 min')")
     long_name = "x-acemq-" + "é" * 100
-    define = "SELECT acemq.consumer_define('q', 'q', %s, %s); SELECT acemq.consumer_defer('q', e) FROM unnest(%s::text[]) e"
+    define = ("SELECT acemq.consumer_define('q', 'q', %s, %s);"
+              " SELECT acemq.consumer_defer('q', e) FROM unnest(%s::text[]) e")
     definition = handler(db), json.dumps({"dead_letters": "table", **options})
     db.sql(define, (*definition, ["refunded", long_name]))
     publish(db, {"order": 1}, "any", "e", message_id="by type", type="refunded")
@@ -245,7 +246,8 @@ def test_a_release_ends_the_stop_at_too_many_keys(db):
 @pytest.mark.long_only
 @pytest.mark.parametrize("options", [
     {"on_error": "stop"},
-    pytest.param({"stream_offset": "first"}, marks=pytest.mark.extension_only("the plain SQL install has no stream readers"))])
+    pytest.param({"stream_offset": "first"},
+                 marks=pytest.mark.extension_only("the plain SQL install has no stream readers"))])
 def test_a_stop_at_a_deferred_event_ends_with_the_deferral(db, options):
     db.vhost.declare("q", **({"x_queue_type": "stream"} if "stream_offset" in options else {}))
     definition = "q", "q", handler(db), json.dumps(options)

@@ -53,7 +53,8 @@ def test_the_outbox_is_searched_by_key_and_a_retry_is_no_second_sending(db):
     await_until(lambda: db.value("SELECT count(*) FROM acemq.outbox_sent") == 2, WAIT)
     with role(db, "operator") as operator:
         def states(text):
-            return sorted(state for (state,) in as_operator(db, operator, "SELECT state FROM acemq.find_message(%s)", text))
+            found = as_operator(db, operator, "SELECT state FROM acemq.find_message(%s)", text)
+            return sorted(state for (state,) in found)
 
         assert states("m1") == ["dead_lettered", "retried", "sent"]
         assert states("ann") == ["dead_lettered", "sent"]

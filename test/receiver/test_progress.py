@@ -1,6 +1,5 @@
 """Errors that cost no attempt leave a trace, make batches smaller, and are not repeated for ever."""
 
-import contextlib
 import json
 import random
 

@@ -21,7 +21,8 @@ PLACES = "SELECT pg_relation_filenode(tableoid), ctid, xmin FROM acemq.dead_lett
 
 
 def properties(version):
-    headers = b"\x1cx-acemq-original-routing-keyS\0\0\0\x06placed" + (b"\x0fx-acemq-version" + version if version else b"")
+    headers = b"\x1cx-acemq-original-routing-keyS\0\0\0\x06placed"
+    headers += b"\x0fx-acemq-version" + version if version else b""
     return b"\xa0\0\x10application/json" + struct.pack(">I", len(headers)) + headers
 
 
@@ -49,7 +50,8 @@ def test_old_dead_letters_are_described_grouped_and_checked(own_cluster, install
             (version, "application/json", "placed") for _, version in VERSIONS]
         assert db.sql("SELECT ARRAY(SELECT acemq.dead_letter_ids(0, 9, error_group))"
                       " FROM acemq.dead_letter_groups ORDER BY first_id") == [([1, 2],), ([3],), ([4],), ([5],), ([6],)]
-        plan = db.sql("SET LOCAL enable_seqscan = off; EXPLAIN SELECT id FROM acemq.dead_letters WHERE error_group = 'a'")
+        plan = db.sql("SET LOCAL enable_seqscan = off;"
+                      " EXPLAIN SELECT id FROM acemq.dead_letters WHERE error_group = 'a'")
         assert any("Index Cond" in line and "hash_array_extended" in line for (line,) in plan), plan
 
         for row_id in range(2, 7):
