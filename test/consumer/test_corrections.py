@@ -37,7 +37,8 @@ def fail(db, body=ORDER, **properties):
 
 def fail_again(db, operator, payload):
     before, = await_rows(db, 1)
-    assert operator("SELECT acemq.dead_letter_retry(%s, %s)", before["id"], payload and json.dumps(payload)) == [(True,)]
+    correction = payload and json.dumps(payload)
+    assert operator("SELECT acemq.dead_letter_retry(%s, %s)", before["id"], correction) == [(True,)]
     return await_rows(db, 1)[0]
 
 
@@ -56,7 +57,8 @@ def test_a_correction_that_breaks_the_schema_of_its_version_is_refused(db, opera
     before = db.sql(STORED)
 
     for view in ("dead_letters", "held_messages"):
-        assert operator(f"SELECT version, content_type, routing_key FROM acemq.{view}") == [(2, "application/json", "q")]
+        assert operator(f"SELECT version, content_type, routing_key FROM acemq.{view}") == [
+            (2, "application/json", "q")]
         error = error_of(operator, f"""SELECT acemq.dead_letter_retry(id, '{{"cents": 4500}}') FROM acemq.{view}""")
         assert error.pgcode == "22023" and "order" in error.diag.message_primary.partition(": ")[2]
         assert "payload ||" in error.diag.message_hint
@@ -71,7 +73,8 @@ def test_a_correction_that_breaks_the_schema_of_its_version_is_refused(db, opera
     await_nothing_stored(db)
 
 
-@pytest.mark.parametrize("options", [BY_ORDER, {}, pytest.param({"idempotency_key": "none"}, marks=pytest.mark.long_only)],
+@pytest.mark.parametrize("options",
+                         [BY_ORDER, {}, pytest.param({"idempotency_key": "none"}, marks=pytest.mark.long_only)],
                          ids=["holds_key", "holds_none", "no_ids"])
 def test_without_a_schema_corrections_can_be_undone(db, operator, options):
     consume_to_table(db, CHARGE, **options)
@@ -120,3 +123,28 @@ def test_the_first_body_goes_when_the_retry_takes_effect(db, operator, key):
     call(db, "consumer_resume", "q")
     await_effects(db, 1)
     await_nothing_stored(db)
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("options", [BY_ORDER, {}], ids=["holds_key", "holds_none"])
+def test_a_corrected_claim_check_keeps_its_payload(db, operator, options):
+    consume_to_table(db, CHARGE, **options)
+    claim = bytes(db.value("SELECT acemq.claim_check_encode(%s, 0)", (json.dumps(ORDER).encode(),)))
+    first = fail(db, claim, content_type="application/json")
+    again = fail_again(db, operator, {"cents": 1})
+    assert (again["payload"], again["first_payload"], again["first_body"]) == ({"cents": 1}, ORDER, first["body"])
+    db.sql("UPDATE acemq.claim_check SET created_at = created_at - interval '1 year'")
+    assert call(db, "claim_check_purge", "0") == 0
+    handler(db, name="handle_q")
+    operator("SELECT acemq.dead_letter_retry(id, first_payload) FROM acemq.dead_letters")
+    assert await_effects(db, 1)[0]["payload"] == ORDER
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("header", [{"acemq-is-reply": "true"}, {"x-acemq-route-position": 1}], ids=["reply", "step"])
+def test_a_message_that_only_repeats_a_type_is_not_held_to_its_schema(db, operator, header):
+    call(db, "schema_register_as", "order", 1, "json-schema", json.dumps(SCHEMA))
+    consume_to_table(db)
+    letter = fail(db, {"answer": 1}, headers=header)
+    assert letter["cause"] == "failed"
+    assert operator("SELECT acemq.dead_letter_check(%s, '{}')", letter["id"]) == [(None,)]

@@ -4,7 +4,7 @@
 CREATE OR REPLACE FUNCTION acemq._record_repair(
     role text, action text, consumer text, queue text, message_id text, correlation_id text,
     type text, ordering_key text)
-    RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+    RETURNS void LANGUAGE plpgsql
 AS $$
 BEGIN
     INSERT INTO acemq.repair (role, action, consumer, queue, message_id, correlation_id, type,

@@ -4,12 +4,11 @@
 -- first body is kept too: see first_body.sql.
 
 CREATE OR REPLACE FUNCTION acemq._record_row_repair(role name, action text, d acemq.dead_letter)
-    RETURNS void LANGUAGE plpgsql
+    RETURNS void LANGUAGE sql
 AS $$
-BEGIN
-    PERFORM acemq._record_repair(role::text, action, d.consumer, d.queue, d.message_id, d.correlation_id,
-                                 d.type, coalesce(d.ordering_key, d.headers ->> 'ordering-key'));
-END $$;
+    SELECT acemq._record_repair(role::text, action, d.consumer, d.queue, d.message_id, d.correlation_id,
+                                d.type, coalesce(d.ordering_key, d.headers ->> 'ordering-key'))
+$$;
 COMMENT ON FUNCTION acemq._record_row_repair IS 'internal: records the repair of a row of acemq.dead_letter';
 
 -- It has what a schema's check and an idempotency key can depend on, except for the AMQP properties.

@@ -122,7 +122,9 @@ AS $$
            LIMIT 10001)
           UNION
           (SELECT * FROM acemq.repair
-           WHERE left(correlation_id, 100) = left($1, 100) AND correlation_id = $1 LIMIT 10001)
+           WHERE left(correlation_id, 100) = left($1, 100) AND correlation_id = $1
+             AND correlation_id IS DISTINCT FROM message_id
+           LIMIT 10001)
           UNION
           (SELECT * FROM acemq.repair
            WHERE acemq._folded_key(ordering_key) = (SELECT acemq._folded_key($1 COLLATE "C"))

@@ -45,7 +45,9 @@ COMMENT ON SEQUENCE acemq.repair_id_seq IS 'of repair.id';
 CREATE INDEX repair_at ON acemq.repair (at);
 -- A value from a header can be too long for a B-tree.
 CREATE INDEX repair_message_id ON acemq.repair (pg_catalog.left(message_id, 100));
-CREATE INDEX repair_correlation_id ON acemq.repair (pg_catalog.left(correlation_id, 100));
+-- By default the two ids are equal.
+CREATE INDEX repair_correlation_id ON acemq.repair (pg_catalog.left(correlation_id, 100))
+    WHERE correlation_id IS DISTINCT FROM message_id;
 -- The expression is that of _folded_key().
 CREATE INDEX repair_ordering_key ON acemq.repair (
     pg_catalog.lower(pg_catalog.regexp_replace(pg_catalog.left(ordering_key, 100), '[.]0+$', '')))
