@@ -63,7 +63,7 @@ verdict_store_give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome 
 	process_span_note_cause(attempt, heading);
 	if (consumer->is_stream && result->status == JOB_STOP_AT_MESSAGE)
 		stream_position_halt(&attempt->job->header, id.len > 0 ? header_bytes_to_text(id.data, id.len) : "", error,
-		                     stop_describe(attempt, error));
+		                     stop_describe(attempt, error, error_site(attempt->context)));
 	else if (consumer->is_stream && !stream_position_advance(&attempt->job->header))
 		result->outcome = CONSUME_DUPLICATE;
 	else if (consumer->mode == MODE_SAGA &&

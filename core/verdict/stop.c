@@ -14,7 +14,6 @@
 #include "base/json_text.h"
 #include "host/encoding.h"
 #include "host/stop_store.h"
-#include "host/verdict_store.h"
 #include "log_text.h"
 #include "message/failure.h"
 
@@ -60,7 +59,7 @@ ordering_note(const Attempt *attempt)
 }
 
 const char *
-stop_describe(const Attempt *attempt, const char *error)
+stop_describe(const Attempt *attempt, const char *error, const char *site)
 {
 	WireBytes id = attempt->message.id;
 	const char *which = id.len > 0 ? psprintf("message \"%s\"",
@@ -79,7 +78,7 @@ stop_describe(const Attempt *attempt, const char *error)
 	if (attempt->http_status != 0)
 		put_int(&json, "http_status", attempt->http_status);
 	put_valid(&json, "error_code", attempt->sqlerrcode != 0 ? failure_sqlstate(attempt->sqlerrcode) : NULL);
-	put_valid(&json, "error_context", verdict_store_error_site(attempt));
+	put_valid(&json, "error_context", site);
 	if (attempt->key != NULL)
 		put_valid(&json, "key", pnstrdup(VARDATA_ANY(attempt->key), VARSIZE_ANY_EXHDR(attempt->key)));
 	if (attempt->job->header.kind == JOB_PARK)
@@ -89,9 +88,10 @@ stop_describe(const Attempt *attempt, const char *error)
 }
 
 void
-stop_record(const Attempt *attempt, const char *error)
+stop_record(const Attempt *attempt, const char *error, const char *site)
 {
-	stop_store_add(&attempt->job->header.consumer, attempt->job->header.generation, stop_describe(attempt, error));
+	stop_store_add(&attempt->job->header.consumer, attempt->job->header.generation,
+	               stop_describe(attempt, error, site));
 }
 
 /* A member of the record, or NULL. */

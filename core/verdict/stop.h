@@ -20,11 +20,11 @@ typedef struct Skip
 	bool suspect;     /* as Copy.suspect */
 } Skip;
 
-/* The record of a stop before this message, as a JSON object. */
-extern const char *stop_describe(const Attempt *attempt, const char *error);
+/* The record of a stop before this message, as a JSON object.  `site` is where the error was raised, or NULL. */
+extern const char *stop_describe(const Attempt *attempt, const char *error, const char *site);
 
 /* Inside verdict_store_transact(): stop a queue's consumer before this message. */
-extern void stop_record(const Attempt *attempt, const char *error);
+extern void stop_record(const Attempt *attempt, const char *error, const char *site);
 
 /* NULL unless consumer_skip() was called for this message.  The result lasts as long as the attempt. */
 extern const Skip *stop_find_skip(const Attempt *attempt);

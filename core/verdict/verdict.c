@@ -208,7 +208,7 @@ give_up(const Attempt *attempt, JobResult *result, ConsumeOutcome outcome, const
 		return;
 	if (result->status == JOB_STOP_AT_MESSAGE)
 	{
-		stop_record(attempt, error);
+		stop_record(attempt, error, verdict_store_error_site(attempt));
 		return;
 	}
 

@@ -198,10 +198,10 @@ COMMENT ON FUNCTION acemq._try_release IS
 -- last logged error.
 CREATE OR REPLACE FUNCTION acemq._release_in_turn(
     deadline timestamptz, INOUT memo jsonb, OUT has_more boolean)
-    LANGUAGE plpgsql
+    LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off
 AS $$
 DECLARE
-    before_all constant uuid := '00000000-0000-0000-0000-000000000000';
+    before_all constant uuid := '00000000-0000-0000-0000-000000000000'::uuid;
     last_consumer uuid := coalesce((memo ->> 'consumer')::uuid, before_all);
     last_awaits text := coalesce(memo ->> 'awaits', '');
     must_wrap boolean := last_awaits <> '';
