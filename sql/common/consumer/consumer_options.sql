@@ -138,7 +138,7 @@ CREATE OR REPLACE FUNCTION acemq._options_to_recreate(c acemq.consumer) RETURNS 
 AS $$
 DECLARE
     deciding constant text[] := '{mode, stream_offset, idempotency_scope, batch_size, retry_delay,
-                                  dead_letters, ordered_by, stop_after}';
+                                  dead_letters, ordered_by, stop_after}'::text[];
     names constant text[] := ARRAY(SELECT jsonb_object_keys(acemq._consumer_defaults('', false)));
     stored constant jsonb := to_jsonb(acemq._consumer_completed(c, false))
                              || jsonb_build_object('on_error', c.on_error);

@@ -129,7 +129,7 @@ CREATE OR REPLACE FUNCTION acemq._consume_version(
 AS $$
 DECLARE
     leases text;
-    memo constant jsonb := nullif(current_setting('acemq_waiting.memo', true), '');
+    memo constant jsonb := nullif(current_setting('acemq_waiting.memo', true), '')::jsonb;
     polled record;
 BEGIN
     PERFORM acemq._consume_check_owner();

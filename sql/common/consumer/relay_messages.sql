@@ -95,7 +95,7 @@ RETURNS void
 AS $$
 DECLARE
     c constant acemq.consumer := acemq._consumer_own(id);
-    facts constant jsonb := place;
+    facts constant jsonb := place::jsonb;
     has_lane constant boolean := jsonb_exists(facts, 'lane');
 BEGIN
     PERFORM acemq._consume_check_owner();

@@ -73,7 +73,7 @@ DECLARE
     repeated constant bigint := (SELECT version FROM acemq.deploy_version v
                                  WHERE v.name = this AND kept_sagas IS NOT NULL);
     omitted record;
-    withdrawn text[] := '{}';
+    withdrawn text[] := '{}'::text[];
 BEGIN
     kind := 'schema';
     FOR omitted IN

@@ -37,11 +37,11 @@ CREATE OR REPLACE FUNCTION acemq._purge_repairs(retention interval, place jsonb)
 AS $$
 DECLARE
     most_rows constant integer := 500;
-    start constant timestamptz := coalesce(place ->> 'from', '-infinity');
+    start constant timestamptz := coalesce(place ->> 'from', '-infinity')::timestamptz;
     last timestamptz;
 BEGIN
     IF acemq._purge_first_bodies(retention) THEN
-        RETURN '{}';
+        RETURN '{}'::jsonb;
     END IF;
     WITH gone AS (
         DELETE FROM acemq.repair WHERE ctid = ANY (ARRAY(

@@ -44,7 +44,7 @@ CREATE OR REPLACE FUNCTION acemq._amqp_header_entry(properties bytea, name text)
 AS $$
 DECLARE
     start constant integer := acemq._amqp_headers_start(properties);
-    entries bytea := '';
+    entries bytea := ''::bytea;
     at integer := 0;
     value_at integer;
     next_at bigint;
