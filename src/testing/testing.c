@@ -41,12 +41,13 @@ PG_FUNCTION_INFO_V1(acemq_test_read);
 PG_FUNCTION_INFO_V1(acemq_test_slip_step);
 PG_FUNCTION_INFO_V1(acemq_test_run_as);
 
+/* As acemq._sent_priority() and acemq._with_ordering_key(), which the table's owner may have no right to call. */
 #define SELECT_ROWS                                                                                                    \
 	"SELECT m FROM (SELECT id, message_id, exchange, routing_key, type, version, correlation_id, causation_id,"        \
-	" origin, reply_to, created_at, acemq._with_ordering_key(headers, ordering_key) AS headers, content_type,"         \
-	" persistent, COALESCE(acemq._sent_priority(priority, ordering_key), -1) AS priority,"                             \
-	" expiration::text, properties, body FROM acemq.outbox"                                                            \
-	" WHERE (message_id, exchange, routing_key, body) IS NOT NULL) m"
+	" origin, reply_to, created_at, headers, content_type, persistent, expiration::text, properties, body,"            \
+	" COALESCE(CASE WHEN ordering_key IS NULL THEN priority END, -1) AS priority,"                                     \
+	" CASE WHEN pg_catalog.jsonb_exists(headers, 'acemq-lane-only') IS NOT TRUE THEN ordering_key END AS ordering_key" \
+	" FROM acemq.outbox WHERE (message_id, exchange, routing_key, body) IS NOT NULL) m"
 
 /* Both count: the worker keeps the settings of the database until it is restarted. */
 static bool
@@ -122,6 +123,7 @@ encode_properties(Datum row)
 	    .causation_id = text_column(row, "causation_id"),
 	    .origin = text_column(row, "origin"),
 	    .reply_to = text_column(row, "reply_to"),
+	    .ordering_key = text_column(row, "ordering_key"),
 	    .first_seen = DatumGetTimestampTz(column(row, "created_at")),
 	    .headers = column(row, "headers") ? DatumGetJsonbP(column(row, "headers")) : NULL,
 	};
