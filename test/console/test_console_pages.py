@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 
 import pytest
@@ -41,6 +42,26 @@ def test_every_dead_letter_can_be_reached_and_a_large_group_is_retried_in_order(
     confirm(page, "Retry", "2,100 dead letters")
     expect_toast(page, "Retried 2,100 of 2,100.")
     assert [effect["payload"]["n"] for effect in await_effects(db, 2100)] == list(range(2100))
+
+
+def test_a_group_whose_rows_are_slow_is_taken_in_smaller_steps_and_can_be_stopped(db, visit):
+    """All 200 in one statement would take longer than the console allows."""
+    failing_consumer(db)
+    publish_numbers(db, range(200))
+    await_dead(db, 200)
+    db.sql("""CREATE FUNCTION be_slow() RETURNS trigger LANGUAGE plpgsql
+              AS $$ BEGIN PERFORM pg_sleep(0.1); RETURN NULL; END $$;
+              CREATE TRIGGER be_slow AFTER DELETE ON acemq.dead_letter FOR EACH ROW EXECUTE FUNCTION be_slow()""")
+    page = visit(db)
+    go(page, "letters")
+    button(page, "Discard").click()
+    confirm(page, "Discard", "200 dead letters")
+    expect(page.get_by_role("dialog")).to_contain_text(re.compile(r"Discarded [1-9]\d* of 200"))
+    button(page, "Stop").click()
+    expect_toast(page, "You have stopped it.")
+    left = db.value("SELECT count(*) FROM acemq.dead_letters")
+    assert left > 0
+    expect_toast(page, f"Discarded {200 - left} of 200.")
 
 
 def test_a_group_call_leaves_alone_what_has_failed_since_its_question(db, visit):

@@ -1,7 +1,7 @@
 // Retrying or discarding a whole group of dead letters.
 //
 // A group can grow while its question is open.  So it is counted first, and the calls leave alone what has failed
-// since.  Each call takes a thousand, oldest first, so that no transaction is long.
+// since.  They go oldest first, and each takes as many as fit into about a second, since bodies can be large.
 
 import { confirm, toast, writeButton } from "./actions.js";
 import { Call, Failure, Reader } from "./api.js";
@@ -15,6 +15,10 @@ import { button, failure, openDialog } from "./widgets.js";
  * @import { Database } from "./api.js"
  * @typedef {{ statement: "retry_group" | "discard_group", verb: string, past: string, text: string }} Bulk
  */
+
+const FIRST_COUNT = 20;
+const MAX_COUNT = 1000;
+const CALL_MS = 1000;
 
 /** @type {Bulk} */
 const RETRY = {
@@ -38,9 +42,10 @@ const DISCARD = {
  * @param {Bulk} bulk
  * @param {Rows["groups"]} group
  * @param {string} after  The id that the last call has reached.
+ * @param {number} count
  */
-function nextCall(db, bulk, group, after) {
-  return new Call(db, bulk.statement, group.error_group, after, group.last_id, group.last_failed_at);
+function nextCall(db, bulk, group, after, count) {
+  return new Call(db, bulk.statement, group.error_group, after, group.last_id, group.last_failed_at, String(count));
 }
 
 /**
@@ -53,20 +58,23 @@ async function run(db, bulk, group) {
   const total = Number(group.letters);
   const bar = element("progress", { max: total, value: 0, ariaLabel: "Progress" });
   const report = () => `${bulk.past} ${number(bar.value)} of ${number(total)}.`;
-  const count = h("p", report());
+  const status = h("p", report());
   const stop = button("Stop", () => dialog.close());
-  const dialog = openDialog(`${bulk.verb} the dead letters of ${group.consumer}`, bar, count, h("footer", stop));
+  const dialog = openDialog(`${bulk.verb} the dead letters of ${group.consumer}`, bar, status, h("footer", stop));
   /** @type {string | null} */
   let after = "0";
+  let count = FIRST_COUNT;
   let warning = "";
   try {
     while (dialog.open && after !== null && BigInt(after) < BigInt(group.last_id)) {
+      const began = performance.now();
       /** @type {{ rows: Rows[Bulk["statement"]][], warning: string }} */
-      const answer = await nextCall(db, bulk, group, after).run();
+      const answer = await nextCall(db, bulk, group, after, count).run();
       after = answer.rows[0]?.reached ?? null;
       bar.value += Number(answer.rows[0]?.done);
       warning ||= answer.warning;
-      fill(count, report());
+      fill(status, report());
+      count = performance.now() - began < CALL_MS ? Math.min(2 * count, MAX_COUNT) : Math.ceil(count / 2);
     }
     const shortfall = dialog.open ? "The others have changed since they were counted." : "You have stopped it.";
     const isShort = bar.value < total;
@@ -98,9 +106,9 @@ async function askAndRun(db, bulk, errorGroup) {
     title: `${bulk.verb} ${plural(group.letters, "dead letter")} of ${group.consumer}?`,
     text: [
       h("div.quote", h("strong", commonest), variety),
-      `${bulk.text} The call is repeated for each thousand, oldest first.`,
+      `${bulk.text} This call takes the oldest ones, and more such calls take the rest.`,
     ],
-    call: nextCall(db, bulk, group, "0"),
+    call: nextCall(db, bulk, group, "0", FIRST_COUNT),
     destroys: bulk === DISCARD,
   });
   if (isConfirmed) await run(db, bulk, group);
