@@ -27,12 +27,17 @@ VARIED = {"message_id": "message_id || n", "correlation_id": "correlation_id || 
           "ordering_key": "ordering_key || n", "lane": "lane # n"}
 
 
-def copy_row(database, message_id, count):
+def copy_rows(database, counts):
+    """So many copies of the row of each message id.  Building the indexes anew is quicker than inserting into them."""
     columns = [name for name in database.value("SELECT to_jsonb(d) FROM acemq.dead_letter d LIMIT 1") if name != "id"]
-    database.sql(f"""WITH original AS MATERIALIZED (SELECT * FROM acemq.dead_letter WHERE message_id = %s)
-                     INSERT INTO acemq.dead_letter ({", ".join(columns)})
-                     SELECT {", ".join(VARIED.get(name, name) for name in columns)}
-                     FROM original, generate_series(1, %s) n""", (message_id, count))
+    indexes = database.sql("SELECT indexrelid::regclass, pg_get_indexdef(indexrelid) FROM pg_index"
+                           " WHERE indrelid = 'acemq.dead_letter'::regclass AND NOT indisprimary")
+    copies = [f"""WITH original AS MATERIALIZED (SELECT * FROM acemq.dead_letter WHERE message_id = '{message_id}')
+                  INSERT INTO acemq.dead_letter ({", ".join(columns)})
+                  SELECT {", ".join(VARIED.get(name, name) for name in columns)}
+                  FROM original, generate_series(1, {count}) n""" for message_id, count in counts.items()]
+    drops, creations = [f"DROP INDEX {name}" for name, _ in indexes], [definition for _, definition in indexes]
+    database.sql(";".join([*drops, *copies, *creations]))
 
 
 def fill(stage, database):
@@ -48,8 +53,7 @@ def fill(stage, database):
     await_until(lambda: database.value("SELECT count(*) FROM acemq.dead_letter") == 4)
     database.sql("SELECT acemq.consumer_pause(name) FROM acemq.consumers")
     counts = {"flood": LETTERS - HELD_KEYS - RETRIED, "keyed": HELD_KEYS, "behind": HELD_KEYS, "small": RETRIED}
-    for message_id, count in counts.items():
-        copy_row(database, message_id, stage.size(count) - 1)
+    copy_rows(database, {message_id: stage.size(count) - 1 for message_id, count in counts.items()})
     database.sql("VACUUM ANALYZE acemq.dead_letter")
 
 
