@@ -24,7 +24,7 @@ AS $$
 DECLARE
     facts jsonb;
 BEGIN
-    SELECT example INTO facts FROM acemq._find(format($q$
+    SELECT example::jsonb INTO facts FROM acemq._find(format($q$
         SELECT jsonb_build_object(
             'is_endpoint', acemq._is_endpoint(c.handler), 'awaits', waiting.awaits::jsonb,
             'has_others', EXISTS (SELECT FROM acemq.dead_letter d

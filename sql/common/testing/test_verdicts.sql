@@ -205,7 +205,7 @@ BEGIN
         c.deploy COLLATE "default", m.type, m.version, CASE WHEN lacks_key THEN 'null' ELSE checked END,
         acemq._schema_envelope(m, c.name, c.mode = 'saga'));
     IF NOT lacks_key OR refusal.awaits IS NOT NULL THEN
-        SELECT acemq._refusal_cause(refusal), coalesce(reason, refusal.message), refusal.awaits
+        SELECT acemq._refusal_cause(refusal), coalesce(reason, refusal.message), refusal.awaits::jsonb
         INTO cause, reason, awaits;
     END IF;
 END $$;
