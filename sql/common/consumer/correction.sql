@@ -39,9 +39,6 @@ CREATE OR REPLACE FUNCTION acemq._correction_refusal(c acemq.consumer, m acemq.m
     RETURNS acemq._refusal LANGUAGE plpgsql STABLE
 AS $$
 BEGIN
-    IF NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = m.type COLLATE "C") THEN
-        RETURN NULL;
-    END IF;
     m.content_type := 'application/json';
     RETURN acemq._received_refusal(
         c.deploy COLLATE "default", m.type, m.version, convert_to(payload::text, 'UTF8'),
@@ -76,6 +73,8 @@ BEGIN
     ELSIF octet_length(convert_to(payload::text, 'UTF8')) > acemq._max_body_size() THEN
         PERFORM acemq._refuse('54000', 'payload', 'is too large',
                               'Pass a smaller payload, or raise acemq.max_body_size.');
+    ELSIF NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = d.type COLLATE "C") THEN
+        RETURN NULL;  -- This spares reading its headers.
     END IF;
     RETURN (acemq._correction_refusal(c, acemq._row_message(d), payload)).message;
 END $$;
