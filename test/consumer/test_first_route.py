@@ -122,7 +122,7 @@ def test_a_shovel_and_headers_that_were_passed_on(db):
 
 @pytest.mark.long_only
 def test_the_recipe_for_an_applications_dead_letters(db):
-    keep, resend = code_blocks(PAGE, "sql", marked=False)[:2]
+    keep, resend = code_blocks(PAGE, "sql", "Keep an application's dead letters as rows")[:2]
     db.sql(keep)
     call(db, "declare_exchange", "mail")
     call(db, "declare_queue", "audit")
