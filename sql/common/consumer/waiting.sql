@@ -198,7 +198,7 @@ COMMENT ON FUNCTION acemq._try_release IS
 -- last logged error.
 CREATE OR REPLACE FUNCTION acemq._release_in_turn(
     deadline timestamptz, INOUT memo jsonb, OUT has_more boolean)
-    LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off
+    LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 AS $$
 DECLARE
     before_all constant uuid := '00000000-0000-0000-0000-000000000000'::uuid;
