@@ -13,7 +13,8 @@ import processes
 from checks import await_until
 from managed import program
 
-ON_CALL = "on_call"
+# Roles outlive a database, and the manual's tests create on_call on the same server.
+ON_CALL = "night_shift"
 
 
 def as_operator(db):
