@@ -45,6 +45,7 @@ def test_text_stays_text_and_numbers_stay_exact(db, visit):
         (True, "12345678901234567890.10")]
 
 
+@pytest.mark.long_only
 def test_a_stale_page_does_not_discard_somebody_elses_correction(db, visit):
     failing_consumer(db, ordered_by="payload:key")
     letter = dead_letter(db, '{"key": 1}')

@@ -53,6 +53,7 @@ def test_a_replayed_message_keeps_its_retries(db, restart):
     assert await_effects(db, 1)[0]["attempt"] == 2
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_retried_row_keeps_its_retries(db):
     consume_to_table(db, FAILS_ONCE, **OPTIONS)

@@ -64,6 +64,7 @@ def test_only_valid_messages_reach_the_handler(db, argument, level):
     await_until(lambda: db.value("SELECT sum(n) FROM handled") == len(MESSAGES) + 1 - len(errors))
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("argument, level", [("jsonb", "none"), ("bytea", "full")])
 def test_a_drain_gives_the_same_verdicts(module_db, argument, level):
     module_db.sql("BEGIN")
@@ -278,6 +279,7 @@ def test_a_stopped_consumer_shows_the_ordering_key(db, ordered_by, value):
     assert await_consumer(db, state="stopped")["problem"].endswith(f': no (its ordered_by value is "{value}")')
 
 
+@pytest.mark.long_only
 def test_an_open_registration_blocks_no_consumer_and_none_misses_it(db):
     consume(db, queue="old")
     registering = db.connect()

@@ -142,6 +142,7 @@ DEFINABLE = ALTERABLE | {"dead_letters": ["queue", "table"], "stop_after": [1, 3
 HANDLERS = [("f", {}), ("many", {}), ("acemq.endpoint", {}), ("answer", {"mode": "serve"})]
 
 
+@pytest.mark.long_only
 def test_definitions_give_the_same_consumer(offline, by_size):
     """Whatever calls have made it, and also if it has no record of its options, like one from before 4.0.0."""
     generator = random.Random(211)
@@ -184,6 +185,7 @@ def service(queue, keys, name, **options):
             f"consumer_define('{name}', '{queue}', 'f', '{options}')"]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("ordered_by", [None, BY_KEY, "none"])
 def test_a_warning_of_the_default_order_names_the_way_out(offline, ordered_by):
     def file(*services):

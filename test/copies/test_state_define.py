@@ -208,6 +208,7 @@ def test_all_names_resolve_in_the_callers_path(session):
         {"id": 1, "name": "a", "deleted": False}]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("exchange, name", [("", "order"), ("a:b", "c"), ("é" * 127, "n" * 247), ("x", "a b'\"")])
 def test_any_exchange_and_name(session, exchange, name):
     fetch(session, define(exchange=exchange, name=name, version=2) + define(exchange="a", name="b:c", version=2))

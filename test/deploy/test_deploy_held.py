@@ -25,6 +25,7 @@ def owners(db):
     return db.sql("SELECT DISTINCT consumer FROM acemq.dead_letter")
 
 
+@pytest.mark.long_only
 def test_moves_renames_and_their_rollbacks_are_quiet(db):
     hold(db)
     waiting = "1b"

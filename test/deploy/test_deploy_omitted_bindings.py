@@ -80,6 +80,7 @@ def test_the_error_has_the_lines_for_a_rollback_and_for_a_removal(db, case):
     assert deploy(db, *older, *removal) == deploy(db, *older) == []
 
 
+@pytest.mark.long_only
 def test_a_binding_whose_messages_still_arrive_is_not_missed(db):
     for first, second in HARMLESS.values():
         db.sql("BEGIN")

@@ -73,6 +73,7 @@ def test_in_a_deploy_the_end_of_the_check_is_only_for_that_deploy(lenient, shop)
     assert outcomes(shop, 3, name="audit") == ["rejected"]
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("migrated, expected", [(1, ["acked", "rejected"]), (3, ["acked", "acked"])])
 def test_a_rollback_keeps_the_versions_and_the_check_of_a_migration(shop, migrated, expected):
     for statement in schemas(*VERSIONS[:migrated]):

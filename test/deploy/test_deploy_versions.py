@@ -68,6 +68,7 @@ def test_a_removal_needs_a_new_version(db):
         assert_warns(db, f"{small}; {large}")
 
 
+@pytest.mark.long_only
 def test_a_repeated_file_does_not_warn_while_a_consumer_moves(db):
     for version, queue in enumerate("abacb"):
         file = versioned(version, *service(queue, ordered_by="routing_key"))

@@ -87,6 +87,7 @@ def test_the_default_options_outlast_a_long_outage(bare_cluster, cluster, broker
             outage.check_recovery()
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_a_message_that_has_failed_ten_attempts_is_a_problem_while_others_flow(db, app, relay):
     app.handle = lambda message: Answer(500) if message["id"] == "m0" else ACCEPTED

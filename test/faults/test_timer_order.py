@@ -162,6 +162,7 @@ def test_timers_keep_their_order_beside_failed_ones_after_a_start_in_an_outage(b
     assert {m.routing_key for m in messages} == {key for key, _ in free}
 
 
+@pytest.mark.long_only
 def test_keys_that_failed_timers_hold_delay_no_other_after_a_start(db, session):
     """Each of those keys also has an ordinary message, which the relay may read before it finds the timer (G6)."""
     db.configure(retry_delay_max="1h")

@@ -68,6 +68,7 @@ def assert_in_order(db, keys, count):
     assert [key for key, numbers in arrived.items() if numbers != list(range(1, count + 1))] == []
 
 
+@pytest.mark.long_only
 def test_a_timer_does_not_pass_a_failed_one_of_its_key(db):
     """The second timers fall due in an outage.  Their ids are far from those of the first, and in reverse order."""
     keys = list(range(1, 3001))

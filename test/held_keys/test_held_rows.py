@@ -285,6 +285,7 @@ def test_the_stop_names_the_calls_for_dead_letters_that_a_resume_leaves_alone(db
     await_end(db, [1])
 
 
+@pytest.mark.long_only
 def test_calls_of_an_operator_do_not_stop_the_free_keys(db, by_size):
     """The calls follow each other faster than the held keys can be listed."""
     start(db, [0, 1], max_attempts=2, retry_delay="1 day")
@@ -317,6 +318,7 @@ def test_calls_of_an_operator_do_not_stop_the_free_keys(db, by_size):
         discards.result()
 
 
+@pytest.mark.long_only
 def test_rows_are_adopted_and_sorted_anew_in_pages(db, by_size):
     """The receiver's process also sends, so none of its transactions may grow with the rows that wait."""
     count = by_size(gate=1200, release=12_000, long=120_000)

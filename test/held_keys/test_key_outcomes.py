@@ -104,6 +104,7 @@ def test_a_resume_undoes_a_release_that_fails_every_message(db, by_size):
     await_consumer(db, "billing", state="consuming", problem=None)
 
 
+@pytest.mark.long_only
 def test_a_postponement_of_a_day_delays_only_its_key(db):
     open_shop(db, "billing")
     db.sql("INSERT INTO trouble VALUES ('billing', 'tomorrow', 2)")

@@ -52,6 +52,7 @@ LANES_OF_3_0_0 = r"""
         lane_rule = (hashtextextended(%s || E' 6 payload:k\nid\nq', 0) << 32 >> 32)::integer | 1"""
 
 
+@pytest.mark.long_only
 @pytest.mark.parametrize("twin", ["broker"], indirect=True)
 def test_another_spelling_waits_behind_rows_of_the_previous_release(twin):
     db = twin.db
@@ -129,6 +130,7 @@ def test_a_header_of_null_is_no_key(twin):
     twin.expect("b", "a")
 
 
+@pytest.mark.long_only
 def test_null_is_a_value_in_a_compound_key(twin):
     twin.start("a", ordered_by="payload:tenant, payload:k")
     for name, tenant, key in [("a", "null", 1), ("b", "null", 1.0), ("c", "null", 2), ("d", '"null"', 1)]:

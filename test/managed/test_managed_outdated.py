@@ -224,6 +224,7 @@ def test_the_check_does_not_execute_a_statement_of_its_caller(plain):
     assert not plain.value("SELECT is_called FROM ran")
 
 
+@pytest.mark.long_only
 def test_times_from_another_clock_stop_neither_checks_nor_calls(db):
     consume(db, STORES_AMOUNT)
     db.sql("UPDATE acemq.catalog_state SET changed_at = now() + interval '1 day'")

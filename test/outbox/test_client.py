@@ -199,6 +199,7 @@ def test_a_denial_closes_the_channel_and_nothing_else(client):
     assert client.nothing_comes()
 
 
+@pytest.mark.long_only
 def test_a_batch_does_not_hold_back_the_opening_of_a_channel(client):
     """Corked, each of the two requests would lie in the kernel for 0.2 s before it goes out."""
     assert client("open_corked", MAIN) == "1: asked 2, corked 0, afterwards 1"

@@ -44,6 +44,7 @@ def test_the_official_suite(session, by_size, draft):
     assert refused < len(groups) / 5
 
 
+@pytest.mark.long_only
 def test_dotnet_payloads_get_their_verdicts(session, by_size):
     wrong = []
     for case in cases("dotnet")["cases"][::by_size(gate=12, release=1, long=1)]:

@@ -117,6 +117,7 @@ def shared(last):
         for n in range(100)}}
 
 
+@pytest.mark.long_only
 def test_shared_definitions_are_compared_once(module_db):
     """Otherwise the budget would end these comparisons."""
     assert problems(module_db, shared({}), shared({"added": "string"}), "full") == []
@@ -141,6 +142,7 @@ def test_what_earlier_versions_share_with_a_new_one_is_not_read_again(module_db)
     assert after_one > 40 > schemas_read(*map(version, range(5))) - after_one
 
 
+@pytest.mark.long_only
 def test_too_much_work_is_refused(module_db):
     def choices(kind):
         return {"allOf": [{"anyOf": [thing(**{f"a{n}": kind}), thing(**{f"b{n}": kind})]} for n in range(40)]}

@@ -99,6 +99,7 @@ def recursive_branch(chance, depth):
         lambda: {"dependentSchemas": {"kind": inner(), "next": inner()}}])()
 
 
+@pytest.mark.long_only
 def test_twice_the_depth_takes_about_twice_the_visits(session, by_size):
     """jsonschema is exponential itself, so it gives the verdicts of shallow payloads only."""
     walked = 0

@@ -174,6 +174,7 @@ def test_depth_has_no_limit_but_the_parser_s(session):
     assert error.diag.message_primary.endswith("it is not JSON, or too large or deep to parse")
 
 
+@pytest.mark.long_only
 def test_trials_within_trials_have_no_limit_either(session):
     branch = {"type": "object", "properties": {"children": {"items": {"$ref": "#"}}}}
     subject, _ = register(session, json.dumps({"anyOf": [branch, branch | {"minProperties": 2}]}))

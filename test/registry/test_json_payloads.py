@@ -243,6 +243,7 @@ def test_a_schema_past_the_limits_is_refused_or_left_unchecked(session, definiti
     add(session, '{"a": 1}', "huge")
 
 
+@pytest.mark.long_only
 def test_definitions_that_are_too_large_to_copy_are_checked(session):
     fetch(session, REGISTER, ("doubling", 1, json.dumps(doubling(100))))
     add(session, '{"a":' * 101 + "null" + "}" * 101, "doubling")

@@ -25,6 +25,7 @@ ERRORS = {"paid": UNKNOWN, "posed": "exhausted 1 attempt: " + UNKNOWN}
 DRAIN = "SELECT consumer, outcome FROM acemq.test_drain() ORDER BY 1"
 
 
+@pytest.mark.long_only
 def test_a_stop_at_an_unknown_version_still_ends_by_itself(own_cluster, install):
     with upgrading(own_cluster, install, "3.0.0") as (db, connection, upgrade):
         db.sql(STOPS)

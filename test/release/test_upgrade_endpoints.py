@@ -17,6 +17,7 @@ FILE = """
 OPTIONS = "SELECT name, max_attempts, retry_delay_max::text FROM acemq.consumers ORDER BY 1"
 
 
+@pytest.mark.long_only
 @pytest.mark.both_installs
 def test_old_defaults_pass_consumer_create_and_an_unchanged_deploy(own_cluster, install):
     with upgrading(own_cluster, install, "2.1.0") as (db, connection, upgrade):

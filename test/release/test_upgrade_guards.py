@@ -104,7 +104,8 @@ def restored(old, install, how, path):
         yield db, session.notices
 
 
-@pytest.mark.parametrize("how", ["in place", pytest.param("dump", marks=pytest.mark.long_only), "data only"])
+@pytest.mark.parametrize("how", ["in place", pytest.param("dump", marks=pytest.mark.long_only),
+                                 pytest.param("data only", marks=pytest.mark.long_only)])
 def test_each_consumer_takes_what_it_took(own_cluster, install, how, tmp_path):
     with upgrading(own_cluster, install, "3.0.0") as (db, connection, upgrade), contextlib.ExitStack() as stack:
         live_through(db)

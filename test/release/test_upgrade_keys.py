@@ -8,6 +8,7 @@ from upgrades import upgrading
 pytestmark = pytest.mark.both_installs
 
 
+@pytest.mark.long_only
 def test_waiting_messages_get_the_header_unless_they_are_a_views(own_cluster, install):
     with upgrading(own_cluster, install, "3.0.0") as (db, connection, upgrade):
         db.sql("""

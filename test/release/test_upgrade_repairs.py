@@ -26,6 +26,7 @@ def properties(version):
     return b"\xa0\0\x10application/json" + struct.pack(">I", len(headers)) + headers
 
 
+@pytest.mark.long_only
 def test_old_dead_letters_are_described_grouped_and_checked(own_cluster, install):
     with upgrading(own_cluster, install, "3.0.0") as (db, connection, upgrade), role(db, "operator") as operator:
         db.sql("""CREATE FUNCTION handle(jsonb) RETURNS void LANGUAGE sql AS '';

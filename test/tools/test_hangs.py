@@ -32,6 +32,7 @@ def test_a_hang_in_psycopg2_ends(tmp_path, test, place):
     assert "in ask_a_mute_server\n" in done.stderr and f"in {place}\n" in done.stderr, done.stdout + done.stderr
 
 
+@pytest.mark.long_only
 def test_another_worker_goes_on_after_the_test_that_hung(tmp_path):
     done = run_pytest(tmp_path, {"test_a.py": SAMPLE}, *PLUGINS, "-n", "1", "--dist=loadfile", "-k", "not failure")
     assert done.stderr.count("in test_in_the_call\n") == 1, done.stdout + done.stderr

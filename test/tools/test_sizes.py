@@ -59,6 +59,7 @@ def test_slow(n): pass
     assert found == ["larger", "more_steps", "slow[1]"]
 
 
+@pytest.mark.long_only
 def test_three_release_checks_run_every_plain_case_and_every_release(tmp_path):
     sample = """
 import history

@@ -68,6 +68,7 @@ def test_no_span_quotes_a_header_or_a_payload(db, collector):
     assert [span for span in collector.spans() if "secret" in repr(span)] == []
 
 
+@pytest.mark.long_only
 def test_no_two_spans_share_an_id(db, collector):
     consume(db, "RAISE 'again';", max_attempts=3, retry_delay="1 ms")
     db.sql(f"{SET} SELECT acemq.outbox_add('', 'q', '1'), acemq.outbox_add('', 'late', '1', message_id => 'm')")
