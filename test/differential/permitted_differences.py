@@ -7,9 +7,9 @@ from handler_hosts import DRAINS, PLAIN_DRAIN, POOLS, RELAYS
 PLAIN = (*RELAYS, PLAIN_DRAIN)
 
 # The tables of the manual, by page and heading.  The list has every row of the first two.
-IN_CONSUMING = ("docs/reference/consumer-limits.md", "In the plain SQL install")
+IN_CONSUMING = ("docs/reference/plain-install.md", "Consumers")
 IN_A_DRAIN = ("docs/consumers/testing.md", "Differences from production")
-IN_TRANSACTIONS = ("docs/operating/managed.md", "In the plain SQL install")
+IN_TRANSACTIONS = ("docs/reference/plain-install.md", "The install as a whole")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -46,7 +46,7 @@ DIFFERENCES = [
     Difference(IN_CONSUMING, "Sessions", "`PREPARE`", RELAYS, fields=("prepared statements",)),
     Difference(IN_CONSUMING, "Sessions", "`RESET ALL`", PLAIN, steps=("RESET ALL, then send",), fields=("received",)),
     Difference(IN_CONSUMING, "Sessions", "`client_encoding`", RELAYS, steps=("error in another encoding",)),
-    Difference(IN_CONSUMING, "Sessions", "`WITH HOLD`", RELAYS, steps=(HELD_CURSOR,)),
+    Difference(IN_CONSUMING, "Cursors", "`WITH HOLD`", RELAYS, steps=(HELD_CURSOR,)),
     Difference(IN_CONSUMING, "Deferred triggers", "child row", RELAYS, steps=(CHILD_FIRST,)),
     Difference(IN_CONSUMING, "Poolers", "custom setting", POOLS, fields=("app.hidden",)),
     Difference(IN_CONSUMING, "Read-only database", "reconnect", POOLS, steps=(READ_ONLY_SESSIONS,), is_run=False),

@@ -29,7 +29,8 @@ def checks_of(shop):
 
 
 def listed_as_only_in(install):
-    sentence = re.search(rf"^Only the {install} has (.*?)\.", text_of(REFERENCE / "doctor.md"), re.M | re.S)[1]
+    page = text_of(REFERENCE / "plain-install.md")
+    sentence = re.search(rf"^Only the {install} has (.*?)\.", page, re.M | re.S)[1]
     return {" ".join(name.split()) for name in re.findall(r"`([^`]+)`", sentence)}
 
 
