@@ -11,7 +11,7 @@ from manual import code_blocks
 
 pytestmark = pytest.mark.both_installs
 
-PAGE = "consumers/dead-letters.md"
+PAGE = "reference/dead-letter-queues.md"
 KEY = "mail.welcome"
 FIRST = ("mail", KEY)
 

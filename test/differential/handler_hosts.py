@@ -257,7 +257,7 @@ def all_hosts(cluster, bare_cluster, broker):
                RelayHost(DIRECT, plain("twin_direct"), vhost()),
                PooledHost(TRANSACTION_POOL, plain("twin_transaction"), vhost()),
                PooledHost(SESSION_POOL, plain("twin_session"), vhost()),
-               # As testing.md advises for drains that commit at a stricter isolation level.
+               # As consumer-limits.md advises for drains that commit at a stricter isolation level.
                DrainHost(EXTENSION_DRAIN, stack.enter_context(cluster.database("twin_drain", {"acemq.relay": "off"}))),
                DrainHost(PLAIN_DRAIN, plain("twin_plain_drain"))]
 

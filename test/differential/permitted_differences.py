@@ -8,7 +8,7 @@ PLAIN = (*RELAYS, PLAIN_DRAIN)
 
 # The tables of the manual, by page and heading.  The list has every row of the first two.
 IN_CONSUMING = ("docs/reference/plain-install.md", "Consumers")
-IN_A_DRAIN = ("docs/consumers/testing.md", "Differences from production")
+IN_A_DRAIN = ("docs/reference/consumer-limits.md", "Differences from production")
 IN_TRANSACTIONS = ("docs/reference/plain-install.md", "The install as a whole")
 
 

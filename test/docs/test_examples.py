@@ -25,8 +25,8 @@ EXCHANGES = ("orders", "shop", "mail", "reports")
 # What is there before a page begins.
 BEFORE = {"from-a-library": LIBRARY_TABLES}
 
-# That page is about a test database, which does not send.
-NOT_SENDING = "tenants"
+# These pages are about a test database, which does not send.
+NOT_SENDING = ("tenants", "testing")
 
 # These pages send kept messages again.
 KEEPING = ("backups", "idempotency")
@@ -103,7 +103,7 @@ def check_sent(database):
 @contextlib.contextmanager
 def read_with_extension(page, cluster, vhost, settings):
     makes_it = any(creates_extension(block) for block in blocks(page))
-    given = {} if makes_it or page.stem == NOT_SENDING else settings
+    given = {} if makes_it or page.stem in NOT_SENDING else settings
     if page.stem in KEEPING:
         given = {**given, "acemq.outbox_retention": "1d"}
     with left_as_it_was(cluster), cluster.database("docs_page", given, () if makes_it else ("acemq",)) as database:
@@ -120,7 +120,7 @@ def read_with_plain_install(page, cluster, vhost):
             cluster.sql(BEFORE[page.stem], dbname=database.name, user=OWNER)
         if page.stem in KEEPING:
             database.sql("UPDATE acemq.settings SET outbox_retention = '1d'")
-        if page.stem != NOT_SENDING:
+        if page.stem not in NOT_SENDING:
             serving.enter_context(Relay(database, vhost, PGUSER=OWNER))
             database.await_state("idle", timeout=60)
         for block in blocks_for(page, "plain"):

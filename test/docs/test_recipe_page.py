@@ -118,7 +118,7 @@ def test_a_shovel_reaches_a_broker_that_was_down(install_cluster, broker):
 def test_an_applications_dead_letter_is_kept_and_sent_again(db):
     """Also while the outbox still has the original, whose id it would skip."""
     db.configure(outbox_retention="1d")
-    db.sql(block_with("CREATE FUNCTION keep", "dead-letters"))
+    db.sql(block_with("CREATE FUNCTION keep", "dead-letter-queues"))
     db.sql("""SELECT acemq.outbox_add('', 'thumbnails', '{"n": 7}', message_id => 'own', type => 'resize', version => 2,
                                       correlation_id => 'c', causation_id => 'a', priority => 3, reply_to => 'r')""")
     db.sql("SELECT acemq.topology_wait('1 min')")
@@ -128,9 +128,9 @@ def test_an_applications_dead_letter_is_kept_and_sent_again(db):
             channel.basic_reject(delivery.delivery_tag, requeue=False)
         await_until(lambda: db.sql("SELECT payload FROM failed_thumbnails") == [({"n": 7},)], 60)
         db.sql("SELECT acemq.outbox_sweep('1 min')")
-        assert db.sql(block_with("WITH held", "dead-letters")) == []
-        db.sql(block_with("DELETE FROM acemq.outbox", "dead-letters"))
-        assert db.sql(block_with("WITH held", "dead-letters")) == [("own",)]
+        assert db.sql(block_with("WITH held", "dead-letter-queues")) == []
+        db.sql(block_with("DELETE FROM acemq.outbox", "dead-letter-queues"))
+        assert db.sql(block_with("WITH held", "dead-letter-queues")) == [("own",)]
     again = db.vhost.get("thumbnails", 60)
     properties = again.properties
     assert properties.message_id == "own"
@@ -142,7 +142,7 @@ def test_an_applications_dead_letter_is_kept_and_sent_again(db):
 @pytest.mark.long_only
 @pytest.mark.both_installs
 def test_resending_loses_no_dead_letter_with_a_shared_or_missing_id(db):
-    db.sql(block_with("CREATE FUNCTION keep", "dead-letters"))
+    db.sql(block_with("CREATE FUNCTION keep", "dead-letter-queues"))
     db.sql("SELECT acemq.topology_wait('1 min')")
     ids = ["same", "same", None, None, "", "scheduled"]
     db.sql("SELECT acemq.schedule_in('1 day', '', 'thumbnails', '0', message_id => 'scheduled')")
@@ -150,7 +150,7 @@ def test_resending_loses_no_dead_letter_with_a_shared_or_missing_id(db):
     await_until(lambda: db.value("SELECT count(*) FROM failed_thumbnails") == len(ids), 60)
 
     def resend():
-        db.sql(block_with("WITH held", "dead-letters"))
+        db.sql(block_with("WITH held", "dead-letter-queues"))
         return db.sql("SELECT id FROM failed_thumbnails")
 
     await_until(lambda: resend() == [("scheduled",)], 60)

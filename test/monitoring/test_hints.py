@@ -43,7 +43,7 @@ def test_the_fault_that_has_stalled_most_runs_is_named(db):
 
 @pytest.mark.long_only
 def test_an_applications_dead_letters_are_reported_again_after_the_recipe(db):
-    keep, *rest = code_blocks("consumers/dead-letters.md", "sql", "Keep an application's dead letters as rows")
+    keep, *rest = code_blocks("reference/dead-letter-queues.md", "sql", "Keep an application's dead letters as rows")
     db.sql(keep)
     call(db, "topology_wait", "60 s")
     publish_numbers(db, [0], "thumbnails.dlq")
