@@ -12,11 +12,12 @@ pytestmark = [pytest.mark.both_installs, pytest.mark.long_only]
 PAGE = "registry/schemas.md"
 
 
-@pytest.mark.parametrize("install_libraries, command, name", [
-    (pins.python, "python3", "schemas.py"), (pins.npm, "node", "schemas.mjs")], ids=["pydantic", "zod"])
-def test_generated_schemas_survive_a_corrected_docstring(offline, tmp_path, install_libraries, command, name):
+@pytest.mark.parametrize("install_libraries, command, page, name", [
+    (pins.python, "python3", "stacks/python.md", "schemas.py"),
+    (pins.npm, "node", "stacks/typescript.md", "schemas.mjs")], ids=["pydantic", "zod"])
+def test_generated_schemas_survive_a_corrected_docstring(offline, tmp_path, install_libraries, command, page, name):
     libraries = install_libraries()
-    files = printed_files(PAGE, name, "db/acemq_definitions.sql")
+    files = printed_files(page, name) | printed_files(PAGE, "db/acemq_definitions.sql")
     (tmp_path / "db").mkdir()
     (tmp_path / "db/acemq_definitions.sql").write_text(files["db/acemq_definitions.sql"])
     (tmp_path / "node_modules").symlink_to(libraries.directory / "node_modules")

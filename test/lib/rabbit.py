@@ -207,6 +207,12 @@ class Broker:
         return processes.run_as(self.user, [f"{self.scripts}/rabbitmqctl", "-q", *arguments], self.directory,
                                 self._environment(), timeout)
 
+    def shell(self, commands, timeout=60):
+        """Shell commands, in which rabbitmqctl reaches this node; their output."""
+        environment = self._environment()
+        environment["PATH"] = f"{self.scripts}:{environment['PATH']}"
+        return processes.run_as(self.user, ["/bin/sh", "-c", commands], self.directory, environment, timeout)
+
     def version(self):
         """Its major and minor version."""
         return tuple(map(int, self.eval("rabbit_misc:version()").strip('"').split(".")[:2]))

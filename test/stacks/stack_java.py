@@ -5,7 +5,7 @@ import shlex
 
 import jvm
 import pins
-from manual import code_block, edited, printed_files
+from manual import code_block, edited
 from stacks import PROGRAMS, RESET, Consumer, Orm, Route, Sender, Tool
 
 PAGE = "stacks/java.md"
@@ -105,7 +105,7 @@ def in_another_transaction(recipe):
 
 def set_up_flyway(project):
     project.run(code_block(PAGE, "sh", "Install") + code_block(PAGE, "sh", "Reset"))
-    project.write(printed_files(PAGE, CALLBACK))
+    project.write({CALLBACK: code_block(PAGE, "sql", "Flyway")})
     add_command(project, "instance", spring("flyway", INSTANCE) + ' shop.Instance "$@"')
     with_test = SHOP + JPA_RECIPE + code_block(PAGE, "java", "Test")
     add_command(project, "junit", spring("jpa,flyway", with_test) + ' org.junit.platform.console.ConsoleLauncher "$@"')

@@ -10,14 +10,14 @@ import jvm
 import pins
 from consuming import call
 from failures import error_of
-from manual import code_block, edited, printed_files
+from manual import code_block, edited
 from stack_java import CALLBACK, PAGE, spring
 
 pytestmark = [pytest.mark.long_only, pytest.mark.timeout(900)]
 
 PROFILE = "flyway,victools"
-FILES = printed_files("registry/schemas.md", "Schemas.java", CALLBACK)
-RECIPE = FILES["Schemas.java"]
+RECIPE = code_block(PAGE, "java", "Generate schemas")
+DEFINITIONS = code_block(PAGE, "sql", "Generate schemas")
 
 # ---- the schemas ----
 
@@ -178,7 +178,7 @@ def test_each_start_registers_the_schemas_although_no_file_of_flyway_changes(pro
         return shop.value("SELECT array_agg(schema_version ORDER BY id) FROM acemq.schema_registry")
 
     project.run(code_block(PAGE, "sh", "Install"))
-    project.write({CALLBACK: FILES[CALLBACK] + "SELECT '${own}';\n"})
+    project.write({CALLBACK: DEFINITIONS + "SELECT '${own}';\n"})
     first_release = edited(RECIPE, SECOND_VERSION, "")
     start(project, first_release)
     assert versions() == [1]
@@ -198,6 +198,6 @@ def test_each_start_registers_the_schemas_although_no_file_of_flyway_changes(pro
     start(project, first_release)
     assert call(shop, "definitions") == after_the_release
 
-    project.write({CALLBACK: edited(FILES[CALLBACK], "('shop', 1)", "('shop', 2)")})
+    project.write({CALLBACK: edited(DEFINITIONS, "('shop', 1)", "('shop', 2)")})
     start(project, first_release)
     assert call(shop, "definitions").count("schema_register_as") == after_the_release.count("schema_register_as") - 1
