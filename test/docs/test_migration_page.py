@@ -1,4 +1,4 @@
-"""The rollback, the pipeline's check and the squash of migration-tools.md, as they are printed."""
+"""The file and the squash of migration-tools.md, and its rollback by rollbacks.md, as they are printed."""
 
 import os
 import subprocess
@@ -14,12 +14,17 @@ from manual import code_block, edited
 pytestmark = pytest.mark.long_only
 
 PAGE = "deploys/migration-tools.md"
+ROLLBACKS = "deploys/rollbacks.md"
 TABLES = code_block(PAGE, containing="CREATE TABLE sales")
 DEFINITIONS = code_block(PAGE, "sql", containing="deploy_end")
 TRY_BEGIN = code_block(PAGE, "plpgsql", "Deploy when an instance starts")
-CHECK = code_block(PAGE, "sh", "Roll back a release")
-LINES = code_block(PAGE, "plpgsql", "Roll back a release")
+CHECK = code_block(ROLLBACKS, "sh", "If instances deploy when they start")
 SQUASH = code_block(PAGE, "sh", "Squash migrations")
+
+# The lines that the rollback adds, written for the DO statement and the consumer of this file.
+LINES = "\n".join(edited(edited(line, "SELECT", "PERFORM"), "ledger", "billing")
+                  for line in code_block(ROLLBACKS, "sql", containing="consumer_defer").splitlines()
+                  if "order.refunded" in line)
 
 SUBSCRIBER = "PERFORM acemq.declare_queue('shipping'), acemq.bind('shipping', 'orders', 'order.placed');"
 ROLE = "page_migrator"
