@@ -1,4 +1,4 @@
-"""The script of "Keep the copy in Redis" in docs/views/copies.md, on a real Redis."""
+"""The script of docs/views/redis.md, on a real Redis."""
 
 import json
 import pathlib
@@ -24,7 +24,7 @@ class Redis:
     def __init__(self):
         self.programs, self.directory = pins.conda("redis-server=8.8") / "bin", pathlib.Path(processes.new_dir("redis"))
         self.socket = self.directory / "socket"
-        (self.directory / "redis.conf").write_text(code_block("views/copies.md", "conf", containing="appendonly"))
+        (self.directory / "redis.conf").write_text(code_block("views/redis.md", "conf", containing="appendonly"))
 
     def __call__(self, *command):
         return json.loads(subprocess.check_output(
@@ -51,7 +51,7 @@ def redis():
 
 
 def test_the_copy_ends_equal_to_the_view(db, redis):
-    script, draw, enough = code_block("views/copies.md", "lua"), random.Random(1), threading.Event()
+    script, draw, enough = code_block("views/redis.md", "lua"), random.Random(1), threading.Event()
     enough.set()
     catalogue = Catalogue(db)
     catalogue.run(printed("sql", "queue => 'products-1'"))
@@ -72,7 +72,7 @@ def test_the_copy_ends_equal_to_the_view(db, redis):
 
 
 def test_revisions_a_microsecond_apart_are_told_apart(redis):
-    script, revision = code_block("views/copies.md", "lua"), 4_000_000_000_000_000
+    script, revision = code_block("views/redis.md", "lua"), 4_000_000_000_000_000
     for step in (0, 1, 0):
         redis("EVAL", script, "1", "key", str(revision + step), f"body {step}")
     assert redis("HMGET", "key", "revision", "body") == [str(revision + 1), "body 1"]
@@ -80,7 +80,7 @@ def test_revisions_a_microsecond_apart_are_told_apart(redis):
 
 def test_an_answered_write_survives_a_crash(redis):
     for n in range(50):
-        redis("EVAL", code_block("views/copies.md", "lua"), "1", f"key:{n}", "5", "body")
+        redis("EVAL", code_block("views/redis.md", "lua"), "1", f"key:{n}", "5", "body")
     redis.kill()
     redis.start()
     assert redis("DBSIZE") == 50
@@ -90,5 +90,5 @@ def test_an_answered_write_survives_a_crash(redis):
 def test_a_server_with_the_default_settings_is_refused(redis):
     redis("CONFIG", "SET", "appendonly", "no")
     with pytest.raises(subprocess.CalledProcessError) as refused:
-        redis("EVAL", code_block("views/copies.md", "lua"), "1", "key", "5", "body")
+        redis("EVAL", code_block("views/redis.md", "lua"), "1", "key", "5", "body")
     assert b"needs appendonly yes" in refused.value.output and redis("DBSIZE") == 0
