@@ -22,8 +22,8 @@ PAGE = TOP / "docs/operating/backups.md"
 SET_URL, SKIP_IDS, LIST_RUNS, CLOSE, SIGNAL, LIST_MESSAGES, DELETE, RESUME = [
     program(PAGE.name, "sql extension" if word == "acemq.url" else "sql", word) for word in (
         "acemq.url", "last_id", "started_at", "closed", "saga_signal", "outbox_pending", "reminder-1", "relay_resume")]
-COPY_STORES = program(PAGE.name, "sh")
-BIND, RESEND = program(PAGE.name, "sql", "acemq.bind"), program(PAGE.name, "sql", "outbox_resend")
+COPY_STORES = program(PAGE.name, "sh", "acemq.schema_registry")
+BIND, RESEND = [program("resending.md", "sql", word) for word in ("acemq.bind", "outbox_resend")]
 
 ORDER = [{"name": "charge", "action": "charge", "compensation": "refund"},
          {"name": "ship", "wait": "shipped", "timeout": "2 h"}]
@@ -195,7 +195,7 @@ def test_the_steps_undo_releases_while_the_original_still_runs(db, relay_setting
             if "Pause the original" in title:
                 follow(db, sql)
                 await_no_consumers(db, [bad[-1][0], "payments"])
-            elif "from sending" in title and db.is_plain:
+            elif "from starting" in title and db.is_plain:
                 db.configure(relay="off")
             elif "Restore the backup" in title:
                 db.cluster.run("pg_restore", *login(db.cluster), "--exit-on-error", "-d", copy.name, dump)

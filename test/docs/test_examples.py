@@ -29,7 +29,7 @@ BEFORE = {"from-a-library": LIBRARY_TABLES}
 NOT_SENDING = ("tenants", "testing")
 
 # These pages send kept messages again.
-KEEPING = ("backups", "idempotency")
+KEEPING = ("resending", "idempotency")
 
 
 def move_the_other_rows(page, database):

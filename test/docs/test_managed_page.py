@@ -75,7 +75,7 @@ def test_backup_and_restore(cluster, shop, tmp_path, role):
         subprocess.run(["sh", "-ec", commands], env=environment, cwd=tmp_path, check=True, timeout=120)
         return cluster.sql("SELECT state = 'fenced' FROM acemq.status", dbname="restored", user=OPERATOR)[0][0]
 
-    assert is_fenced_after(program("managed.md", "sh", "pg_dump"))
+    assert is_fenced_after(program("backups.md", "sh", "pg_restore"))
     resume = program("backups.md", "sql", "relay_resume")
     assert not is_fenced_after(f'psql -c "{resume}" "$NEW_DIRECT_DATABASE_URL"')
     cluster.sql("INSERT INTO users VALUES (2)", dbname="restored", user="shop_app")

@@ -8,13 +8,13 @@ import pytest
 
 from checks import await_empty_outbox, await_until
 from cluster import fetch
-from consuming import WAIT, call, role
+from consuming import WAIT, await_effects, call, handler, role
 from pages import program
 from shop import replaced
 
 pytestmark = pytest.mark.both_installs
 
-BIND, RESEND, WITHDRAW = [program("backups.md", "sql", word) for word in ("acemq.bind", "outbox_resend", "'drop'")]
+BIND, RESEND, WITHDRAW = [program("resending.md", "sql", word) for word in ("acemq.bind", "outbox_resend", "'drop'")]
 KEYS = ["entry.booked", "fee.card.due", "fee"]
 
 
@@ -98,6 +98,40 @@ def test_each_repetition_sends_each_message_once_and_in_order(sender, to_exchang
            " (SELECT min(id) FROM acemq.outbox WHERE message_id = ANY (%s) GROUP BY message_id)", (sent[:21],))
     db.sql(resend)
     assert arrivals(db) == by_key(sent if to_exchange == "entries" else sent[21:])
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("is_in_order", [True, False])
+def test_a_new_subscriber_gets_the_past_and_the_present_once(db, is_in_order):
+    def send_all():
+        ids = send(db, 21)
+        call(db, "outbox_sweep", "1 min")
+        return ids
+
+    db.configure(outbox_retention="1d")
+    db.vhost.declare("audit", "entries", "#")
+    sent = send_all()
+    call(db, "declare_queue", "ledger")
+    for key in "entry.*", "fee.#":
+        call(db, "bind", "ledger", "entries", key)
+    call(db, "topology_wait", "1 min")
+    sent += send_all()
+
+    if is_in_order:
+        call(db, "relay_pause")
+    db.sql(BIND)
+    db.sql(RESEND)
+    if is_in_order:
+        db.vhost.broker.ctl("purge_queue", "-p", db.vhost.name, "ledger")
+        call(db, "relay_resume")
+    sent += send_all()
+
+    call(db, "consumer_define", "ledger", "ledger", handler(db))
+    effects = sorted(await_effects(db, len(sent)), key=lambda effect: effect["payload"])
+    handled = [effect["id"] for effect in effects]
+    assert sorted(handled) == sorted(sent)
+    assert (handled == by_key(sent)) == is_in_order
+    assert db.vhost.count("audit") == len(sent)
 
 
 def test_an_id_that_was_used_twice_stands_for_two_messages(sender):
