@@ -15,7 +15,7 @@ MOVE_ON, GIVE_UP = 2, 3  # the columns
 FAILS = "RAISE 'broken';"
 # By state: the handler's code, the consumer's options, and what selects the message in the view.
 STATES = {
-    "held": ("", {}, "attempts > 0"),
+    "in a held lane": ("", {}, "attempts > 0"),
     "retired": ("", {}, "attempts > 0"),
     "waiting for a retry": (FAILS, {"max_attempts": 2, "retry_delay": "1 h"}, "not_before > now()"),
     "waiting with its key": (FAILS, {"ordered_by": "routing_key", "max_attempts": 2, "retry_delay": "1 h"},

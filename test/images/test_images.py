@@ -43,8 +43,8 @@ def load_yaml(text):
 
 
 def manifest(wanted):
-    """The YAML document of docs/operating/install.md#containers that is of this kind, or has this key."""
-    documents = [document for block in blocks(TOP / "docs/operating/install.md") if block.info == "yaml"
+    """The YAML document of docs/operating/containers.md that is of this kind, or has this key."""
+    documents = [document for block in blocks(TOP / "docs/operating/containers.md") if block.info == "yaml"
                  for document in load_yaml("\n".join(block.lines))]
     return next(document for document in documents if wanted == document.get("kind") or wanted in document)
 

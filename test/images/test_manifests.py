@@ -89,7 +89,7 @@ def test_the_level_restricted_admits_the_relays_pods(kubernetes):
 
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     create("/api/v1/namespaces", {"metadata": {"name": "shop", "labels": labels}})
-    page = (TOP / "docs/operating/install.md").read_text(encoding="utf-8")
+    page = (TOP / "docs/operating/containers.md").read_text(encoding="utf-8")
     deployment = yaml.safe_load(re.search(r"^apiVersion: apps/v1\n[^`]*", page, re.M).group())
     create("/apis/apps/v1/namespaces/shop/deployments", deployment)
     pod = {"metadata": {"generateName": "relay-"}, "spec": deployment["spec"]["template"]["spec"]}
