@@ -20,7 +20,8 @@ def show_shop(database: Database, _vhost: Vhost) -> None:
     os.chdir(EXAMPLES / "shop")
 
     demo.heading("1. Migrate and deploy examples/shop")
-    for file in ("db/1_orders.sql", "db/2_billing.sql", "db/3_mail_dates.sql", "deploy.sql"):
+    psql.run("CREATE ROLE shop_handlers LOGIN;")
+    for file in ("db/1_orders.sql", "db/2_billing.sql", "db/3_mail_dates.sql", "db/handler_grants.sql", "deploy.sql"):
         psql.run(f"\\i {file}")
 
     demo.heading("2. An order is billed, and its mail is queued")

@@ -58,15 +58,9 @@ def replaced(text, old, new):
     return text.replace(old, new)
 
 
-def command_with(text, page):
-    """As one line, with the value of its variable."""
-    assignment, command = block_with(text, page).splitlines()
-    return replaced(command, '"$DIRECT_DATABASE_URL"', replaced(assignment, "DIRECT_DATABASE_URL=", ""))
-
-
 def in_production(definitions, **options):
-    """With the role of the last page, and further options for each consumer."""
-    more = [f'"{name}": {value}' for name, value in {"run_as": '"shop_handlers"', **options}.items()]
+    """With further options for each consumer."""
+    more = [f'"{name}": {value}' for name, value in options.items()]
 
     def with_more(call):
         return f"{call['start']}, '{{{', '.join(filter(None, [call['given'], *more]))}}}')"
@@ -82,10 +76,12 @@ def plan_of(install, **options):
     definitions = replaced(shop_file("db/definitions.sql"), '"max_attempts": 3',
                            '"max_attempts": 3, "retry_delay": "200 ms", "ordered_by": "payload:customer"')
     orders = replaced(shop_file("db/1_orders.sql"), "ordering_key => 'order-' || id", "ordering_key => customer")
+    create_handlers = block_with("CREATE ROLE shop_handlers").partition("\n")[0]
+    roles = "\n".join([block_with("CREATE ROLE shop_app"), create_handlers, shop_file("db/handler_grants.sql")])
     shop = [Part("code", orders), Part("code", shop_file("db/2_billing.sql") + PROBE),
-            Part("setup", block_with("CREATE ROLE shop_app")), in_production(definitions, **options)]
+            Part("setup", roles), in_production(definitions, **options)]
     if install == "plain":
-        commands = [command_with("acemq-relay run", "01"), command_with("acemq-relay consume", "09")]
+        commands = [block_with("acemq-relay run", "01"), block_with("acemq-relay consume", "03")]
         commands = [replaced(line, "guest:guest@localhost", "guest:secret@localhost/production ACEMQ_IO_TIMEOUT=10s")
                     for line in commands]
         return [*shop, Part("setup", block_with("UPDATE acemq.settings")), *(Part("command", c) for c in commands)]
@@ -95,7 +91,7 @@ def plan_of(install, **options):
     return [Part("setup", replaced(connect, "@localhost", "@localhost/production")),
             Part("setup", block_with("acemq.outbox_retention")), *shop,
             Part("code", shop_file("db/4_checkout.sql") + "\n" + stand_in),
-            in_production(begin + payments, **options),
+            in_production(begin + payments, run_as='"shop_handlers"', **options),
             Part("definitions", shop_file("db/checkout_definitions.sql"))]
 
 

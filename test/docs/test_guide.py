@@ -1,7 +1,7 @@
 """The guide builds its shop on both installs, page by page in one psql session.
 
 Its blocks have the markers of test_examples.py, and ```sql extension or ```sql plain for one install. A block whose
-first line is "-- db/NAME" quotes that file of examples/shop.
+first line is a comment with a path, as in "-- db/NAME", quotes that file of examples/shop.
 """
 
 import contextlib
@@ -13,6 +13,7 @@ import textwrap
 
 import pytest
 
+import pins
 import processes
 from cluster import Cluster, Database
 from endpoint_app import SECRET
@@ -22,37 +23,55 @@ from pages import SHOP, TOP, blocks, files, is_run, text_of
 from psql import Psql
 
 GUIDE = files("docs/guide/*.md")
+DATABASE_URL = r"postgresql://(\w+)@db\.example/(\w+)"
 
 
 def works_on_managed_servers(page):
     return re.search(r"^\*Managed servers: (yes|no)", text_of(page), re.M).group(1) == "yes"
 
 
-class Mailer:
-    """Does what the shell's blocks of the chapter on endpoints say, on a free port."""
+class Terminal:
+    """Does what the blocks for the shell say, with the test's own servers and a free port."""
 
-    def __init__(self, stack, database, vhost, role):
-        self.stack, self.database, self.vhost, self.role = stack, database, vhost, role
+    def __init__(self, stack, cluster, vhost, folder, owner):
+        self.stack, self.cluster, self.vhost, self.folder, self.owner = stack, cluster, vhost, folder, owner
         self.port = str(processes.free_ports(1)[0])
         self.log = os.path.join(processes.new_dir("mailer"), "log")
         self.route = None
-        stack.callback(self.stop)
+        self.exports = ""
+        stack.callback(self.stop_route)
 
     def follow(self, text):
+        if "dbmate up" in text:
+            self.migrate(text)
         if "kill %python3" in text:
-            self.stop()
+            self.stop_route()
         if "python3 mailer.py" in text:
             self.route = processes.spawn([sys.executable, str(SHOP / "mailer.py")], None, "/", self.log,
                                          {**os.environ, "ACEMQ_ENDPOINT_SECRET": SECRET, "PORT": self.port})
+        endpoint = {}
         if url := re.search("ACEMQ_ENDPOINT_URL='(.*)'", text):
-            self.stack.enter_context(Relay(self.database, self.vhost, command="consume", PGUSER=self.role,
-                                           ACEMQ_ENDPOINT_SECRET=SECRET,
-                                           ACEMQ_ENDPOINT_URL=url[1].replace("8000", self.port)))
+            endpoint = {"ACEMQ_ENDPOINT_SECRET": SECRET, "ACEMQ_ENDPOINT_URL": url[1].replace("8000", self.port)}
+        for command, role, name in re.findall(rf"acemq-relay (\w+) --dbname {DATABASE_URL}", text):
+            self.stack.enter_context(Relay(Database(self.cluster, name), self.vhost, command=command, PGUSER=role,
+                                           **endpoint))
 
-    def stop(self):
+    def migrate(self, text):
+        """In the real shell, which keeps what an earlier block has exported."""
+        server = f"host={self.cluster.sockets}&port={self.cluster.port}&sslmode=disable"
+        text = re.sub(DATABASE_URL, rf"'postgresql://{self.owner}@/\2?{server}'", text)
+        environment = pins.npm().environment
+        pins.shell(self.exports + text, self.folder / "shipping",
+                   {**environment, "PATH": f"{self.cluster.bin}:{environment['PATH']}"}, timeout=120)
+        self.exports += "".join(re.findall(r"^export .*\n", text, re.M))
+
+    def stop_route(self):
         if self.route is not None:
             self.route.kill()
             self.route.wait()
+
+    def thanked_orders(self):
+        return re.findall("To acme: thank you for order (.*)", processes.tail(self.log, 1000))
 
 
 def test_it_quotes_the_route():
@@ -67,9 +86,12 @@ def test_it_leads_from_page_to_page():
         assert following.name in text_of(page).partition("\nNext: ")[2]
 
 
-@pytest.mark.quick
 @pytest.mark.both_installs
-def test_the_shop(broker, tmp_path, install):
+@pytest.mark.parametrize("pages", [
+    # The quick tests need no Node.js, from which dbmate comes.
+    pytest.param([page for page in GUIDE if "dbmate" not in text_of(page)], id="without_dbmate", marks=pytest.mark.quick),
+    pytest.param(GUIDE, id="whole", marks=pytest.mark.long_only)])
+def test_the_shop(broker, tmp_path, install, pages):
     broker.ensure_running()
     vhost = broker.vhost()
     shutil.copytree(SHOP, tmp_path, dirs_exist_ok=True)
@@ -77,29 +99,27 @@ def test_the_shop(broker, tmp_path, install):
         cluster = stack.enter_context(Cluster(preload="acemq" if install == "extension" else None))
         session = stack.enter_context(contextlib.closing(Psql(Database(cluster, "postgres"))))
         session.run(f"\\cd {tmp_path}")
-        relay = None
         if install == "plain":
             (tmp_path / "db/install.sql").write_text(script())
             session.run("CREATE ROLE owner LOGIN CREATEDB CREATEROLE;\n\\c postgres owner")
-        mailer = Mailer(stack, Database(cluster, "shop"), vhost, "owner" if install == "plain" else "postgres")
+        terminal = Terminal(stack, cluster, vhost, tmp_path, "owner" if install == "plain" else "postgres")
         stand_ins = {"amqp://guest@localhost": vhost.url(),
                      "/etc/postgresql/acemq.password": cluster.secret_file("password", broker.password)}
 
-        for page in GUIDE:
+        for page in pages:
             if not works_on_managed_servers(page) and install == "plain":
                 continue
             for block in blocks(page):
                 text = "\n".join(block.lines)
                 for written, real in stand_ins.items():
                     text = text.replace(written, real)
-                if install == "plain" and relay is None and "acemq-relay run" in text:
-                    relay = stack.enter_context(Relay(Database(cluster, "shop"), vhost, PGUSER="owner"))
-                mailer.follow(text)
-                if block.info == f"sql {install}":
-                    block = block._replace(info="sql")
-                if is_run(block) and text.startswith("-- db/"):
+                block = block._replace(info=block.info.removesuffix(f" {install}"))
+                if block.info == "sh":
+                    terminal.follow(text)
+                elif is_run(block) and re.match(r"-- \S+\.sql\n", text):
                     name, _, quoted = text.removeprefix("-- ").partition("\n")
                     assert quoted in text_of(SHOP / name), f"{page.name} misquotes {name}"
                 elif is_run(block):
                     run_block(session, page, block, text)
-        assert re.findall("To acme: thank you for order (.*)", processes.tail(mailer.log, 1000)) == ["1001", "1002"]
+            if page.stem.endswith("endpoint"):
+                assert terminal.thanked_orders() == ["1001", "1002"]

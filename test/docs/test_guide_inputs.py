@@ -16,6 +16,7 @@ from cluster import fetch
 from managed import installed_database
 from pages import TOP, blocks, program
 from shop import block_with, replaced, shop_file
+from shop_files import without_roles
 
 pytestmark = pytest.mark.both_installs
 
@@ -29,7 +30,7 @@ def readme_block(text):
 
 
 def shop_with(*names):
-    return [shop_file(f"db/{name}.sql") for name in ("1_orders", "2_billing", "definitions", *names)]
+    return [without_roles(f"db/{name}.sql") for name in ("1_orders", "2_billing", "definitions", *names)]
 
 
 def creations(text):

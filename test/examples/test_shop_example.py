@@ -13,11 +13,20 @@ from pages import SHOP, blocks
 pytestmark = pytest.mark.both_installs
 
 
+@pytest.fixture(autouse=True)
+def without_the_role_afterwards(db):
+    yield
+    db.sql("DROP OWNED BY shop_handlers; DROP ROLE shop_handlers")
+
+
 def follow_the_readme(db):
     (block,) = blocks(SHOP / "README.md")
     environment = {"PATH": f"{db.cluster.bin}:{os.environ['PATH']}", **db.cluster.environment(db.name)}
-    return subprocess.run(["sh", "-ec", "\n".join(block.lines)], cwd=SHOP, env=environment, capture_output=True,
+    done = subprocess.run(["sh", "-ec", "\n".join(block.lines)], cwd=SHOP, env=environment, capture_output=True,
                           text=True, timeout=120)
+    if db.is_plain:
+        db.serve("shop_handlers")
+    return done
 
 
 def test_an_order_is_billed(db):

@@ -2,14 +2,14 @@
 
 The console's tests, dev/demo --console and the manual's pictures all begin here.  The SQL is the guide's.
 
-May depend on: checks.py, manual.py.
+May depend on: checks.py, manual.py, shop_files.py.
 """
 
 from checks import await_until
-from manual import DOCS, code_block
+from manual import code_block
+from shop_files import without_roles
 
 PAGE = "guide/07-incident.md"
-SHOP_FILES = DOCS.parent / "examples/shop/db"
 DOLLAR_ORDERS = 12
 
 
@@ -23,7 +23,7 @@ def set_up(shop, ledger):
     """Both databases must relay to one virtual host."""
     shop.configure(outbox_retention="1d")
     for name in ("1_orders.sql", "2_billing.sql", "definitions.sql"):
-        shop.sql((SHOP_FILES / name).read_text(encoding="utf-8"))
+        shop.sql(without_roles(f"db/{name}"))
     ledger.sql("SELECT acemq.declare_exchange('shop');" + code_block(PAGE, "sql", containing="CREATE TABLE ledger"))
     _await_consumers(shop)
     _await_consumers(ledger)

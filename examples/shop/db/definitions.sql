@@ -8,11 +8,11 @@ SELECT acemq.declare_exchange('shop');
 
 SELECT acemq.declare_queue('billing');
 SELECT acemq.bind('billing', 'shop', 'order.placed');
-SELECT acemq.consumer_define('billing', 'billing', 'bill', '{"max_attempts": 3}');
+SELECT acemq.consumer_define('billing', 'billing', 'bill', '{"run_as": "shop_handlers", "max_attempts": 3}');
 
 SELECT acemq.declare_queue('mail');
 SELECT acemq.bind('mail', 'shop', 'invoice.written');
-SELECT acemq.consumer_define('mail', 'mail', 'queue_mail');
+SELECT acemq.consumer_define('mail', 'mail', 'queue_mail', '{"run_as": "shop_handlers"}');
 
 SELECT * FROM acemq.deploy_end();
 COMMIT;

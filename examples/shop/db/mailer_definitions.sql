@@ -4,6 +4,6 @@ BEGIN;
 SELECT acemq.deploy_begin('mailer');
 SELECT acemq.declare_queue('thanks');
 SELECT acemq.bind('thanks', 'shop', 'order.placed');
-SELECT acemq.consumer_define('thanks', 'thanks', 'acemq.endpoint');
+SELECT acemq.consumer_define('thanks', 'thanks', 'acemq.endpoint', '{"run_as": "shop_mailer"}');
 SELECT * FROM acemq.deploy_end();
 COMMIT;
