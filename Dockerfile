@@ -1,4 +1,4 @@
-# Three images, described in docs/operating/install.md#containers:
+# Three images, described in docs/operating/containers.md:
 #
 #   docker build --target postgres -t acemq-postgres .    PostgreSQL with acemq preloaded (the default)
 #   docker build --target relay -t acemq-relay .          acemq-relay, for the plain SQL install

@@ -1,4 +1,4 @@
-# PostgreSQL with acemq, and RabbitMQ, for trying things out.  See docs/operating/install.md#containers.
+# PostgreSQL with acemq, and RabbitMQ, for trying things out.  See docs/operating/containers.md.
 #
 #   docker compose up --wait
 #   docker compose exec postgres psql -U postgres

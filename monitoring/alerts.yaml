@@ -143,7 +143,7 @@ groups:
             {{ if $labels.consumer }}That view shows them with their errors. Fix the cause, and follow the hint of
             acemq.doctor(), which says when to call acemq.dead_letter_retry() and when
             acemq.dead_letter_discard().{{ else }}Fix the cause, and follow the hint of acemq.doctor().
-            Read docs/consumers/dead-letters.md#what-is-sent-again before you call acemq.replay().{{ end }}
+            Read docs/reference/messages.md#what-is-sent-again before you call acemq.replay().{{ end }}
 
       - record: acemq:messages_set_aside:total
         expr: >-
@@ -175,7 +175,7 @@ groups:
           summary: "Consumer {{ $labels.consumer }} of {{ $labels.datname }} has taken dead letters from {{ $labels.queue }}"
           description: >-
             Look where its handler keeps them, because acemq.doctor() does not see them there. Fix the cause, and see
-            docs/consumers/dead-letters.md#keep-an-applications-dead-letters-as-rows.
+            docs/reference/dead-letter-queues.md#keep-an-applications-dead-letters-as-rows.
 
       - alert: AcemqScheduledMessagesDropped
         expr: >-

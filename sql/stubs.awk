@@ -28,5 +28,5 @@ function print_stub(head, name) {
     sub(/[; \n]*$/, "", head)
     print head "\nLANGUAGE plpgsql AS $$ BEGIN"
     print "    RAISE feature_not_supported USING MESSAGE = 'acemq." name "() needs the acemq extension',"
-    print "        HINT = 'This database has the plain SQL install: see docs/operating/managed.md.';\nEND $$;"
+    print "        HINT = 'This database has the plain SQL install: see docs/reference/plain-install.md.';\nEND $$;"
 }

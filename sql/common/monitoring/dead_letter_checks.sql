@@ -92,7 +92,7 @@ AS $$
     SELECT CASE WHEN to_regclass('acemq.installation') IS NOT NULL THEN format(
             'Let a consumer of queue "%s" copy the messages into a table.  Fix the cause, and send them '
             'again, but never a saga''s request.  Then drop that consumer, so that this check sees the '
-            'next ones.  See docs/consumers/dead-letters.md#keep-an-applications-dead-letters-as-rows.', queue)
+            'next ones.  See docs/reference/dead-letter-queues.md#keep-an-applications-dead-letters-as-rows.', queue)
         ELSE format(concat(
             CASE WHEN only_serves IS NOT FALSE AND has_sagas
             THEN 'To remove the requests of sagas, which are not replayed, run SELECT count(*) FROM (SELECT array_agg(id) AS ids '
@@ -101,7 +101,7 @@ AS $$
             'Fix the errors that acemq.peek(%1$s) shows, and acemq.discard() what must not take effect.  ',
             CASE WHEN only_serves IS NULL
             THEN 'An application gets a replayed message with the queue''s name as routing key; if it '
-                 'dispatches on the key, see docs/consumers/dead-letters.md#what-is-sent-again.  Otherwise'
+                 'dispatches on the key, see docs/reference/messages.md#what-is-sent-again.  Otherwise'
             ELSE 'Then' END,
             ' run SELECT * FROM acemq.replay(%1$s%2$s);'),
             acemq._literal(queue), ', routing_key => ' || acemq._literal(acemq._replay_target(queue))) END

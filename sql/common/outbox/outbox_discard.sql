@@ -77,4 +77,4 @@ BEGIN
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION acemq.outbox_discard(text, text) IS
-    'deletes a retired message, one that has failed and holds its ordering key, a stuck follow-up message, one that a consumer has postponed or will retry, or one that a restart keeps from being cancelled, and logs the reason. Returns false if there is none';
+    'deletes a retired message, one that has failed and holds its lane, a stuck follow-up message, one that a consumer has postponed or will retry, or one that a restart keeps from being cancelled, and logs the reason. Returns false if there is none';

@@ -1,5 +1,5 @@
 -- Functions that wait for the broker, on a connection of the calling backend.
--- A rollback does not undo them.  See docs/consumers/request-reply.md and docs/consumers/dead-letters.md.
+-- A rollback does not undo them.  See docs/consumers/request-reply.md and docs/reference/dead-letter-queues.md.
 
 CREATE OR REPLACE FUNCTION acemq.request(
     exchange text, routing_key text, payload jsonb,

@@ -49,7 +49,7 @@ DECLARE
 BEGIN
     IF feature IS NOT NULL THEN
         RAISE feature_not_supported USING MESSAGE = feature || ' needs the acemq extension',
-            HINT = 'This database has the plain SQL install, which has no stream readers, routing slips or sagas: see docs/operating/managed.md.';
+            HINT = 'This database has the plain SQL install, which has no stream readers, routing slips or sagas: see docs/reference/plain-install.md.';
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._consumer_check_supported IS 'internal: refuses a consumer that acemq-relay cannot serve';
