@@ -220,7 +220,8 @@ def test_wolverine_keeps_the_context_and_sends_to_a_sql_consumer(db, programs, s
                     "both queues handle it")
 
     call(db, "outbox_add", "paid", "", '{"id": 4, "total": 1}', type="Shop.OrderRefunded")
-    assert "unknown type Shop.OrderRefunded" in db.vhost.get("receipts.dlq", WAIT).headers["x-acemq-error"]
+    [(error,)] = await_until(lambda: db.sql("SELECT error FROM acemq.dead_letters WHERE consumer = 'receipts'"), WAIT)
+    assert "unknown type Shop.OrderRefunded" in error
 
 
 def test_wolverine_sends_a_message_again_that_a_broken_connection_lost(db, broker, programs, shop):
