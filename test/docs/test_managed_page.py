@@ -1,5 +1,6 @@
 """What the manual says of a managed server works for an owner who is no superuser."""
 
+import contextlib
 import os
 import subprocess
 
@@ -80,6 +81,25 @@ def test_backup_and_restore(cluster, shop, tmp_path, role):
     assert not is_fenced_after(f'psql -c "{resume}" "$NEW_DIRECT_DATABASE_URL"')
     cluster.sql("INSERT INTO users VALUES (2)", dbname="restored", user="shop_app")
     assert cluster.sql("SELECT count(*) FROM acemq.outbox_pending", dbname="restored", user="on_call") == [(2,)]
+
+
+@pytest.mark.long_only
+def test_the_command_of_an_upgrade(cluster, shop):
+    """It gives up on a lock, and otherwise runs the script, which here repairs a view."""
+    environment = dict(cluster.environment(), PATH=cluster.bin + os.pathsep + os.environ["PATH"],
+                       DIRECT_DATABASE_URL=f"dbname=shop user={OWNER}")
+
+    def upgrade():
+        return subprocess.run(["sh", "-c", program("upgrading.md", "sh")], env=environment, check=False,
+                              capture_output=True, text=True, timeout=120)
+
+    shop.run(OWNER, "DROP VIEW acemq.checks CASCADE")
+    with contextlib.closing(shop.connect()) as holder:
+        holder.cursor().execute("BEGIN; LOCK acemq.installation")
+        blocked = upgrade()
+    assert blocked.returncode != 0 and "lock timeout" in blocked.stderr
+    assert upgrade().returncode == 0
+    assert shop.run(OWNER, "SELECT * FROM acemq.checks")
 
 
 def test_handling_messages_again(shop, broker):
