@@ -89,7 +89,8 @@ def test_it_leads_from_page_to_page():
 @pytest.mark.both_installs
 @pytest.mark.parametrize("pages", [
     # The quick tests need no Node.js, from which dbmate comes.
-    pytest.param([page for page in GUIDE if "dbmate" not in text_of(page)], id="without_dbmate", marks=pytest.mark.quick),
+    pytest.param([page for page in GUIDE if "dbmate" not in text_of(page)], id="without_dbmate",
+                 marks=pytest.mark.quick),
     pytest.param(GUIDE, id="whole", marks=pytest.mark.long_only)])
 def test_the_shop(broker, tmp_path, install, pages):
     broker.ensure_running()
