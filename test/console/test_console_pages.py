@@ -15,6 +15,7 @@ from clicking import await_dead, button, card, confirm, dead_letter, expect_toas
 from clicking import refresh_until, row
 from console import as_operator
 from consuming import await_consumer, await_effects, call, consume, publish, publish_numbers
+from manual import code_block
 
 pytestmark = pytest.mark.long_only
 
@@ -202,7 +203,35 @@ def test_retries_in_the_outbox_and_dead_letters_in_the_broker(db, visit):
     expect(row(page, "waits")).to_contain_text("later")
     go(page, "letters")
     call_to_use = "consumer_define('keep', 'q.dlq'" if db.is_plain else "acemq.peek('q.dlq')"
-    expect(page.locator(".note").filter(has_text="q.dlq holds 1 message")).to_contain_text(call_to_use)
+    note = page.locator(".note").filter(has_text="q.dlq holds 1 message")
+    expect(note).to_contain_text(call_to_use)
+    if db.is_plain:
+        recipe = code_block("reference/dead-letter-queues.md", "sql", containing="CREATE FUNCTION keep")
+        expect(note).to_contain_text(re.search(r"'\{.*\}'", recipe).group())
+
+
+def test_find_shows_a_correction_after_the_work_of_another_consumer(db, visit):
+    failing_consumer(db)
+    consume(db, queue="other")
+    for queue in ("q", "other"):
+        publish(db, {}, queue, message_id="both")
+    await_dead(db, 1)
+    await_consumer(db, "other", acked=1)
+    db.sql("""SELECT acemq.dead_letter_retry(id, '{"ok": 1}') FROM acemq.dead_letters""")
+    await_consumer(db, acked=1)
+    page = visit(db)
+    go(page, "find?id=both")
+    expect(page.locator('[data-label="State"]')).to_have_text(["handled", "corrected", "handled"])
+
+
+def test_the_flow_has_many_routing_keys_above_their_line(db, visit):
+    db.sql("SELECT acemq.declare_exchange('shop'), acemq.declare_queue('q')")
+    db.sql("SELECT acemq.bind('q', 'shop', 'order.event' || n) FROM generate_series(1, 10) n")
+    page = visit(db)
+    go(page, "flow")
+    edge = page.locator(".edge").filter(has_text="order.event10")
+    whole, label = edge.bounding_box(), edge.locator("span").bounding_box()
+    assert label["y"] + label["height"] <= whole["y"] + whole["height"] / 2 + 1
 
 
 def test_an_endpoint_shows_its_answers_and_its_place_in_the_flow(db, visit):

@@ -35,7 +35,7 @@ function node(name, about, tone = "plain") {
  * @param {{ label?: string, to: Content }[]} branches
  */
 function tree(from, branches) {
-  const items = branches.map(({ label, to }) => h("li", h("span.edge", label), to));
+  const items = branches.map(({ label, to }) => h("li", h("span.edge", h("span", label)), to));
   return h("div.tree", from, items.length > 0 && h("ul", items));
 }
 
