@@ -192,7 +192,8 @@ CASES = [
     case("no approver", APPROVAL, [approve({})], [], NULL),
     case("expense submitted again", APPROVAL,
          [approve({"approver": "a"}),
-          "SELECT acemq.saga_signal(acemq.saga_start(name, data), 'approved') FROM acemq.sagas"], [7], UNIQUE),
+          "SELECT acemq.saga_signal(acemq.saga_start(name, data), 'approved') FROM acemq.sagas"
+          " WHERE key = 'expense-7'"], [7], UNIQUE),
     case("second trip", TRIP, [start_trip(city="Rome")], ["t-1", "t-3"]),
     case("no city", TRIP, [start_trip()], ["t-1"], NULL),
     *(case(f"{canceled} canceled while {waiting} waits", TRIP,

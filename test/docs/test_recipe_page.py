@@ -51,7 +51,7 @@ def test_debouncing_misses_no_change(db):
 
 @pytest.mark.extension_only("sagas")
 def test_only_a_failed_saga_is_announced(db):
-    db.sql(replaced(block_with("announce_failure", "sagas"), "1 day", "1 s"))
+    db.sql(replaced(block_with("announce_failure", "saga-recipes"), "1 day", "1 s"))
     db.sql("""SELECT acemq.saga_signal(acemq.saga_start('checkout', '{"order": 1}'), 'approved'),
                      acemq.saga_start('checkout', '{"order": 2}')""")
     await_until(lambda: db.sql("SELECT state FROM acemq.sagas ORDER BY data") == [("complete",), ("compensated",)], 60)
