@@ -214,6 +214,23 @@ def test_lookups_use_indexes_and_a_bulk_retry_keeps_its_memory(db, long_run):
     assert used[-1] - used[1] < 100_000 and scans < 100
 
 
+@pytest.mark.both_installs
+@pytest.mark.parametrize("analyzed, flood", [("'a'", "NULL"), ("NULL", "'a'")], ids=["old rows", "new rows"])
+def test_a_lookup_reads_few_pages_of_rows_that_the_statistics_lack(db, analyzed, flood):
+    """The rows of an earlier release have no stored group."""
+    add = """INSERT INTO acemq.dead_letter (consumer_id, consumer, run_as, queue, kind, attempts, headers, properties,
+                                            body, message_id, correlation_id, error_group)
+             SELECT gen_random_uuid(), 'q', 'postgres', 'q', 'parked', 1, '{{}}', '', '', 'm' || n, 'c' || n, {}
+             FROM generate_series({}, {}) n"""
+    db.sql("ALTER TABLE acemq.dead_letter SET (autovacuum_enabled = off)")
+    db.sql(add.format(analyzed, 1, 1000))
+    db.sql("ANALYZE acemq.dead_letter")
+    db.sql(add.format(flood, 1001, 12_000))
+    for condition in ("id = 5000", "message_id = 'm5000'"):
+        plan = db.value(f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) SELECT * FROM acemq.dead_letters WHERE {condition}")
+        assert plan[0]["Plan"]["Shared Hit Blocks"] + plan[0]["Plan"]["Shared Read Blocks"] < 25, (condition, plan)
+
+
 def test_a_message_that_ends_its_process_is_a_row(db):
     consume_to_table(db, "PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9);")
     publish_numbers(db, [1])

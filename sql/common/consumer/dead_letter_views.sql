@@ -22,14 +22,16 @@ WHERE (SELECT pg_catalog.has_function_privilege('acemq.relay_pause()'::regproced
 COMMENT ON VIEW acemq._own_dead_letter IS
     'internal: the rows of acemq.dead_letter that the current role may see';
 
--- Each branch has an index on its groups.  With coalesce() in their place, counting would read the table.
+-- Each branch has a partial index on its groups.  While the statistics lack a branch's rows, as after an
+-- upgrade or a flood, that index looks empty, and PostgreSQL would read it whole to find one id.  So
+-- neither branch implies its index's predicate, which only a condition on the group does.
 CREATE OR REPLACE VIEW acemq._grouped_dead_letter AS
 SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
        d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at, d.consumer_id,
        d.lane, d.ordering_key, d.version, d.content_type, d.routing_key, d.first_payload,
        d.first_body, d.cause, d.awaits, d.error_group
 FROM acemq._own_dead_letter d
-WHERE d.error_group IS NOT NULL AND d.kind IN ('dead_lettered', 'parked')
+WHERE (d.error_group IS NOT NULL) IS TRUE AND d.kind IN ('dead_lettered', 'parked')
 UNION ALL
 SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
        d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at, d.consumer_id,

@@ -46,7 +46,8 @@ FROM (SELECT error_group, consumer, lane, id, failed_at FROM acemq._described_de
       WHERE error_group IS NOT NULL AND kind IN ('dead_lettered', 'parked')
       UNION ALL
       SELECT old_error_group, consumer, lane, id, failed_at FROM acemq._described_dead_letter
-      WHERE error_group IS NULL AND kind IN ('dead_lettered', 'parked')) d
+      WHERE error_group IS NULL AND kind IN ('dead_lettered', 'parked')
+        AND old_error_group IS NOT NULL) d
 GROUP BY d.error_group;
 
 COMMENT ON VIEW acemq.dead_letter_groups IS 'a row for each error_group of acemq.dead_letters';
