@@ -129,7 +129,8 @@ def test_a_drain_goes_on_after_the_deploy_that_names_the_version(new_db):
     ordered = receiver(ordered_by="payload:amount")
     deploy(db, *schemas(*VERSIONS), name="sender")
     deploy(db, *schemas(CENTS), *ordered)
-    assert outcomes(db, 3, 1) == ["rejected", "held"]
+    assert outcomes(db, 3, 1) == ["rejected"]
+    assert db.sql("SELECT ordering_key, version FROM acemq.held_messages") == [("50", 1)]
     assert db.sql("SELECT ordering_key, awaits_release FROM acemq.dead_letters") == [("50", True)]
     deploy(db, *schemas(CENTS, WITH_NOTE), *ordered)
     assert outcomes(db) == []

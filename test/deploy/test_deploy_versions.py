@@ -61,7 +61,8 @@ def test_a_removal_needs_a_new_version(db):
               "consumer": service("a")[3], **({} if db.is_plain else {"saga": SAGA})}
     for version, (kind, extra) in enumerate(extras.items()):
         small, large = versioned(version, *base), versioned(version, *base, extra)
-        assert_warns(db, f"{small}; {large}; {large}")
+        # The consumer's file lacks the binding of the file before it.
+        assert_warns(db, f"{small}; {large}; {large}", *["omits binding"] * (kind == "consumer"))
         error = error_of(db.sql, STRICT + small)
         assert error.pgcode == "55000" and f'deploy "shop" removes {kind} "' in error.pgerror
         assert_warns(db, small, f"its version is still {version}", *["omits binding"] * (kind == "binding"))
