@@ -70,7 +70,7 @@ def check_repair(tool, project, shop):
     definitions = call(shop, "definitions")
     assert "acemq.deploy_begin('shop')" in definitions and "acemq.bind('billing'" in definitions
     shop.sql(definitions.replace("SELECT * FROM", "SELECT acemq.declare_queue('not in the file'); SELECT * FROM")
-             .replace("SELECT acemq.bind(", "-- "))
+             .replace("SELECT acemq.bind(", "SELECT acemq.unbind("))
     assert call(shop, "definitions") != definitions
     output = project.run(tool.deploy)
     assert "WARNING" not in output
