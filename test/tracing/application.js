@@ -1,14 +1,18 @@
 // An application with the OpenTelemetry SDK.  It writes a row, and consumes the message that a SQL handler sends.
 // RECIPE is the code of the manual, which defines setTraceContext().
 
-const { trace } = require('@opentelemetry/api');
+const { context, propagation, trace } = require('@opentelemetry/api');
+const { AsyncLocalStorageContextManager } = require('@opentelemetry/context-async-hooks');
+const { W3CTraceContextPropagator } = require('@opentelemetry/core');
 const { OTLPTraceExporter } = require('@opentelemetry/exporter-trace-otlp-http');
 const { AmqplibInstrumentation } = require('@opentelemetry/instrumentation-amqplib');
-const { NodeTracerProvider, SimpleSpanProcessor } = require('@opentelemetry/sdk-trace-node');
+const { SimpleSpanProcessor, TracerProvider } = require('@opentelemetry/sdk-trace');
 
 const exporter = new OTLPTraceExporter({ url: `${process.env.COLLECTOR}/v1/traces` });
-const provider = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
-provider.register();
+const provider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] });
+trace.setGlobalTracerProvider(provider);
+context.setGlobalContextManager(new AsyncLocalStorageContextManager());
+propagation.setGlobalPropagator(new W3CTraceContextPropagator());
 new AmqplibInstrumentation().setTracerProvider(provider);
 
 const amqp = require('amqplib');

@@ -63,7 +63,7 @@
       <id>victools</id>
       <!-- The other profiles have the older releases that the parent names. -->
       <properties>
-        <flyway.version>13.13.0</flyway.version>
+        <flyway.version>13.15.0</flyway.version>
         <jackson-bom.version>3.3.0</jackson-bom.version>
         <jackson-2-bom.version>2.23.0</jackson-2-bom.version> <!-- for the annotations -->
       </properties>
@@ -90,7 +90,7 @@
         <dependency>
           <groupId>org.liquibase</groupId>
           <artifactId>liquibase-core</artifactId>
-          <version>4.33.0</version>
+          <version>5.0.5</version>
         </dependency>
         <dependency>
           <groupId>info.picocli</groupId>
