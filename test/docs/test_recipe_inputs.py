@@ -32,7 +32,8 @@ SHIPPING = Recipe("batches", ["TABLE shipments"], "TABLE shipments")
 BALANCES = Recipe("streams", ["declare_stream", "TABLE balances"], "SELECT total FROM balances", "stream readers")
 APPROVAL = Recipe("sagas", ["TABLE payouts"], "SELECT expense FROM payouts", "sagas")
 TRIP = Recipe("saga-recipes", ["start_hotel"], "SELECT trip FROM rooms", "sagas")
-ANNOUNCE = Recipe("saga-recipes", ["announce_failure"], "SELECT payload FROM acemq.test_queue('failed-orders')", "sagas")
+ANNOUNCE = Recipe("saga-recipes", ["announce_failure"], "SELECT payload FROM acemq.test_queue('failed-orders')",
+                  "sagas")
 DEBOUNCE = Recipe("scheduling", ["TABLE documents"], "SELECT payload -> 'id' FROM acemq.test_messages()")
 TENANTS = Recipe("tenants", ["TABLE invoices", "mark_paid"],
                  "SELECT tenant FROM invoices WHERE paid UNION ALL SELECT 'receipt' FROM acemq.test_queue('receipts')")
