@@ -117,6 +117,7 @@ AS $$
         '_test_record_key(text)',
         '_test_request(text, acemq.message)',
         '_test_set_aside(bigint, acemq.consumer, acemq.message, boolean, text, text)',
+        '_consume_wake_relay()',
         '_endpoint_refusal(text, text, acemq.message, bytea)',
         '_has_awaited_version(uuid, text, text)',
         '_is_expired_step(text, jsonb)',

@@ -97,6 +97,7 @@ DECLARE
     c constant acemq.consumer := acemq._consumer_own(id);
     facts constant jsonb := place::jsonb;
     has_lane constant boolean := jsonb_exists(facts, 'lane');
+    added bigint;
 BEGIN
     PERFORM acemq._consume_check_owner();
     -- An open deploy may have locked the consumer's row.  The program cannot wait for that.
@@ -127,13 +128,13 @@ BEGIN
             CASE kind WHEN 'retry' THEN c.queue WHEN 'dead_lettered' THEN c.queue || '.dlq'
                       WHEN 'parked' THEN c.queue || '.parked' WHEN 'reply' THEN reply_to END,
             '', properties, body, clock_timestamp() + nullif(delay_us, 0) * interval '1 us',
-            CASE kind WHEN 'reply' THEN false END);
+            CASE kind WHEN 'reply' THEN false END)
+    RETURNING outbox.id INTO added;
     IF NOT FOUND THEN
         RAISE triggered_data_change_violation USING
             HINT = 'Change the trigger so that it returns the row.',
             MESSAGE = 'a trigger on table acemq.outbox has kept a message from being added';
-    ELSIF coalesce(delay_us, 0) = 0 THEN
-        PERFORM acemq._consume_wake_relay();
     END IF;
+    PERFORM acemq._consume_announce_copy(added, coalesce(delay_us, 0) = 0);
 END $$;
 COMMENT ON FUNCTION acemq._consume_copy IS 'internal: adds a consumer''s retry, dead letter or reply';

@@ -41,7 +41,8 @@ AS $$ SELECT acemq._consume_settings()::text $$;
 COMMENT ON FUNCTION acemq._consume_settings_version IS
     'internal: a text that changes with the settings of _consume_settings()';
 
--- A trigger on the outbox does that.
-CREATE OR REPLACE FUNCTION acemq._consume_wake_relay() RETURNS void LANGUAGE sql AS $$ SELECT $$;
-COMMENT ON FUNCTION acemq._consume_wake_relay IS
-    'internal: has a message that this transaction has added sent at once';
+-- The worker needs the id, because its scan may have passed it before this transaction commits.
+CREATE OR REPLACE FUNCTION acemq._consume_announce_copy(id bigint, is_due boolean) RETURNS void
+    LANGUAGE sql AS $$ SELECT acemq._outbox_note(ARRAY[id], 0, 0, true) $$;
+COMMENT ON FUNCTION acemq._consume_announce_copy IS
+    'internal: has a message that this transaction has added sent on time';

@@ -27,11 +27,13 @@ END $$;
 COMMENT ON FUNCTION acemq._consume_settings_version IS
     'internal: a text that changes with the settings of _consume_settings()';
 
-CREATE OR REPLACE FUNCTION acemq._consume_wake_relay() RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION acemq._consume_announce_copy(id bigint, is_due boolean) RETURNS void
+    LANGUAGE plpgsql
+AS $$
 BEGIN
-    IF acemq._is_hint_requested() THEN
+    IF is_due AND acemq._is_hint_requested() THEN
         PERFORM acemq._send_hint(NULL);
     END IF;
 END $$;
-COMMENT ON FUNCTION acemq._consume_wake_relay IS
-    'internal: has a message that this transaction has added sent at once';
+COMMENT ON FUNCTION acemq._consume_announce_copy IS
+    'internal: has a message that this transaction has added sent on time';
