@@ -7,6 +7,7 @@ import subprocess
 import pytest
 import yaml
 
+from checks import await_until
 from cluster import fetch
 from consuming import call, role
 from doctor import await_clean_doctor, documented
@@ -86,6 +87,8 @@ def test_the_doctor_gives_each_finding_the_severity_of_its_rules(db):
         return dict(db.sql('SELECT "check", severity FROM acemq.checks WHERE severity IS NOT NULL'))
 
     call(db, "relay_pause")
+    # The doctor has this check only once the relay has reported its scheduler.
+    await_until(lambda: db.sql("""SELECT FROM acemq.doctor() WHERE "check" = 'scheduler'"""))
     with role(db, "operator") as operator:
         rows = fetch(db.connect(True, user=operator), 'SELECT "check", ok, severity FROM acemq.checks')
     assert [name for name, *_ in rows] == [name for (name,) in db.sql('SELECT "check" FROM acemq.doctor()')]
