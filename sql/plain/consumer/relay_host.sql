@@ -27,7 +27,8 @@ END $$;
 COMMENT ON FUNCTION acemq._consume_settings_version IS
     'internal: a text that changes with the settings of _consume_settings()';
 
-CREATE OR REPLACE FUNCTION acemq._consume_announce_copy(id bigint, is_due boolean) RETURNS void
+-- The id is not needed, because a claim finds a row that was committed late.
+CREATE OR REPLACE FUNCTION acemq._consume_announce_copy(bigint, is_due boolean) RETURNS void
     LANGUAGE plpgsql
 AS $$
 BEGIN
