@@ -28,13 +28,8 @@ COMMENT ON FUNCTION acemq._consume_settings_version IS
     'internal: a text that changes with the settings of _consume_settings()';
 
 -- The id is not needed, because a claim finds a row that was committed late.
-CREATE OR REPLACE FUNCTION acemq._consume_announce_copy(bigint, is_due boolean) RETURNS void
-    LANGUAGE plpgsql
-AS $$
-BEGIN
-    IF is_due AND acemq._is_hint_requested() THEN
-        PERFORM acemq._send_hint(NULL);
-    END IF;
-END $$;
+CREATE OR REPLACE FUNCTION acemq._consume_announce_copy(id bigint, is_due boolean) RETURNS void
+    LANGUAGE sql
+AS $$ SELECT acemq._send_hint(NULL) WHERE is_due AND acemq._is_hint_requested() $$;
 COMMENT ON FUNCTION acemq._consume_announce_copy IS
     'internal: has a message that this transaction has added sent on time';
