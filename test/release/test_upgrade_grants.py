@@ -5,6 +5,7 @@ import pytest
 from cluster import fetch
 from consuming import handler
 from history import PREVIOUS, oldest_and_previous
+from make_dump import client
 from upgraded import GRANTS
 from upgrades import RELEASES, upgrading
 
@@ -129,6 +130,17 @@ def test_only_a_reader_of_all_tables_gets_the_results(own_cluster, install):
         fetch(connection, statement)
         assert [db.value("SELECT has_table_privilege(%s, 'acemq.idempotency_result', 'SELECT')", (role,))
                 for role in ("reads_all", "reads_most")] == [True, False]
+
+
+@pytest.mark.both_installs
+def test_a_role_that_reads_the_tables_through_public_can_still_dump(own_cluster, install):
+    """Neither that role nor PUBLIC holds the set "backup", and pg_dump reads the new sequences too."""
+    own_cluster.sql("DROP ROLE IF EXISTS dumper; CREATE ROLE dumper LOGIN")
+    with upgrading(own_cluster, install, PREVIOUS) as (db, connection, statement):
+        fetch(connection, "GRANT USAGE ON SCHEMA acemq TO PUBLIC; GRANT SELECT ON ALL TABLES IN SCHEMA acemq TO PUBLIC;"
+                          "GRANT SELECT ON ALL SEQUENCES IN SCHEMA acemq TO dumper")
+        fetch(connection, statement)
+        assert "setval('acemq.repair_id_seq'" in client(db, "pg_dump", "--username=dumper")
 
 
 @pytest.mark.long_only
