@@ -20,7 +20,7 @@ STATEMENTS = {"add": "SELECT acemq.outbox_add('e', 'k', '1')", "view": "TABLE ac
               # The lock of "add", for the extension's releases under which today's library adds no message.
               "insert": "INSERT INTO acemq.outbox (exchange, routing_key, body) VALUES ('e', 'k', '1')",
               "runs": "TABLE acemq.saga_run", "letters": "TABLE acemq.dead_letter"}
-
+USE_OF_STORES = ", acemq.idempotency_claim('k'), acemq.claim_check_put('1')"
 
 upgrades = pytest.mark.parametrize("install, release",
                                    [*itertools.product(INSTALLS, ["0.3.0", PREVIOUS]), ("plain", None)])
@@ -153,14 +153,28 @@ def test_overlapping_transactions(own_cluster, install, release, transactions, s
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("install, release, work", [
-    ("extension", PREVIOUS, STATEMENTS["add"]),
-    ("plain", PREVIOUS, STATEMENTS["add"]),
-    ("plain", None, STATEMENTS["add"]), ("plain", "0.7.0", "SELECT 1")])
-def test_it_does_not_wait_for_producers(own_cluster, install, release, work):
-    """Only a change of the outbox's indexes has to, and that still lets the stores be used."""
+@pytest.mark.parametrize("install, release", [("extension", PREVIOUS), ("plain", None)])
+def test_it_does_not_wait_for_producers(own_cluster, install, release):
     with upgrading(own_cluster, install, release) as (db, connection, statement):
-        fetch(db.connect(), work + ", acemq.idempotency_claim('k'), acemq.claim_check_put('1')")
+        fetch(db.connect(), STATEMENTS["add"] + USE_OF_STORES)
+        fetch(connection, "SET lock_timeout = '10 s';" + statement)
+
+
+@pytest.mark.long_only
+@pytest.mark.plain_only("only the plain install has a table of settings")
+@pytest.mark.parametrize("release, work", [("3.0.0", STATEMENTS["add"]), ("0.7.0", "SELECT 1")])
+def test_producers_hold_it_up_only_by_reading_the_settings(own_cluster, install, release, work):
+    """That table gets a column in 4.0.0.  The outbox of 0.7.0 changes too, but its stores do not."""
+    with upgrading(own_cluster, install, release) as (db, connection, statement):
+        producer = db.connect()
+        fetch(producer, work + USE_OF_STORES)
+        used = db.sql("SELECT relation::regclass::text FROM pg_locks JOIN pg_class c ON c.oid = relation"
+                      " WHERE pid = %s AND relkind IN ('r', 'v') AND relnamespace = 'acemq'::regnamespace",
+                      (producer.get_backend_pid(),))
+        producer.rollback()
+        others = {name for (name,) in used} - {"acemq.settings"}
+        assert "acemq.idempotency" in others
+        fetch(producer, f"LOCK {', '.join(others)} IN ROW EXCLUSIVE MODE")
         fetch(connection, "SET lock_timeout = '10 s';" + statement)
 
 
