@@ -43,6 +43,8 @@ def test_the_schemas_that_2_1_0_has_registered_are_rolled_back_by_the_same_rule(
         db.sql(deploy("shop", *TOPOLOGY[:-1], CONSUMER))
         db.sql(deploy("shop", *schemas, *TOPOLOGY, CONSUMER))
         fetch(connection, upgrade)
+        # The consumer gets today's defaults, and the schemas stay as they are.
+        assert db.sql(deploy("shop", *schemas, *TOPOLOGY, CONSUMER)) == [("changed", "c")]
         assert db.sql(deploy("shop", *schemas, *TOPOLOGY, CONSUMER)) == []
         deferrals = ["consumer_defer('c', 'a')", "consumer_defer('c', 'b')"]
         error = error_of(db.sql, deploy("shop", *TOPOLOGY, CONSUMER))

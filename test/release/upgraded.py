@@ -40,7 +40,7 @@ def check_stores(db):
                (acemq.schema_register('order', 'avro', '"int"')).id,
                (acemq.schema_register('order', 'avro', '"string"')).id
         """) == [("in_progress", "duplicate", "claimed", 1, schemas + 1)]
-    if db.sql("SELECT FROM acemq.deploy_schema WHERE subject = 'parcel.weighed'"):
+    if db.sql("SELECT FROM acemq.deploy_schema WHERE subject = 'parcel.weighed' AND deploy <> ''"):
         check_whole_validator(db)
     elif db.sql("SELECT FROM acemq.schema_registry WHERE subject = 'parcel.weighed'"):
         check_old_validator(db)
