@@ -154,7 +154,8 @@ def test_rows_without_an_idempotency_key_run_once(db):
 @pytest.mark.long_only
 def test_a_failed_message_without_a_key_stops_the_consumer(db):
     start(db, [0])
-    send(db, [None, "a"])
+    publish_all(db, [({"n": 0}, {"message_id": "m0"})])
+    send(db, "a", 1)
     assert 'failed at message "m0"' in await_consumer(db, state="stopped")["problem"]
     call(db, "consumer_skip", "q")
     await_end(db, [1])
