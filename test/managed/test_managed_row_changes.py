@@ -40,11 +40,14 @@ VALUES = KEY_VALUES | {
     "varchar": ["short", "long" * 1200],
     "mood": ["1", "1", "1", "0"],  # the cast of 0 fails
 }
+# Release 0.7.0 stored the header of the key, which the relay now adds.
 TAKE_EVENTS = """
     WITH taken AS (DELETE FROM acemq.outbox RETURNING *)
     SELECT exchange, routing_key, content_type,
            regexp_replace(convert_from(body, 'UTF8'), '[0-9]{13},"source":{"db":"' || current_database(), ''),
-           headers IS NULL, ordering_key
+           headers IS NOT DISTINCT FROM
+               CASE current_database() WHEN 'old' THEN jsonb_build_object('ordering-key', ordering_key) END,
+           ordering_key
     FROM taken ORDER BY id"""
 
 
