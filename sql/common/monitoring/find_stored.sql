@@ -110,27 +110,29 @@ $$;
 COMMENT ON FUNCTION acemq._find_dead_letters IS
     'internal: the rows of find_message() that come from acemq.dead_letters and acemq.held_messages';
 
+-- For a UNION, PostgreSQL 17 and later could read the whole primary key, to get the rows sorted.
 CREATE OR REPLACE FUNCTION acemq._find_repairs(id text, ids text[]) RETURNS SETOF acemq._finding
     LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
-    SELECT message_id, action, at, coalesce('consumer ' || consumer, 'queue ' || queue, 'outbox'),
+    SELECT DISTINCT ON (at, r.id)
+           message_id, action, at, coalesce('consumer ' || consumer, 'queue ' || queue, 'outbox'),
            format('by role "%s"', role) || CASE WHEN login <> role THEN format(' (session user "%s")', login) ELSE '' END,
            consumer, ordering_key, role, 'repairs', r.id
     FROM ((SELECT * FROM acemq.repair
            WHERE left(message_id, 100) = ANY (ARRAY(SELECT left(unnest($2 || $1), 100)))
              AND (message_id IN (SELECT unnest($2 || $1))) IS TRUE
            LIMIT 10001)
-          UNION
+          UNION ALL
           (SELECT * FROM acemq.repair
            WHERE left(correlation_id, 100) = left($1, 100) AND correlation_id = $1
              AND correlation_id IS DISTINCT FROM message_id
            LIMIT 10001)
-          UNION
+          UNION ALL
           (SELECT * FROM acemq.repair
            WHERE acemq._folded_key(ordering_key) = (SELECT acemq._folded_key($1 COLLATE "C"))
              AND (ordering_key = $1 OR ordering_key ~* (SELECT acemq._key_spellings($1))) IS TRUE
              AND ordering_key IS NOT NULL
            LIMIT 1001)) r
-    ORDER BY at DESC
+    ORDER BY at DESC, r.id DESC
 $$;
 COMMENT ON FUNCTION acemq._find_repairs IS 'internal: the rows of find_message() that come from acemq.repairs';
