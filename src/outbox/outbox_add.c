@@ -128,11 +128,15 @@ due_time(FunctionCallInfo fcinfo, const char *argument, bool from_now, Timestamp
 }
 
 static void
-schedule(FunctionCallInfo fcinfo, PayloadKind kind, TimestampTz due, OutboxMessage *message)
+schedule(FunctionCallInfo fcinfo, PayloadKind kind, const char *argument, bool from_now, OutboxMessage *message)
 {
+	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz due = due_time(fcinfo, argument, from_now, now);
 	bool ladder = goes_onto_ladder(fcinfo);
 
 	outbox_args_read(fcinfo, FIRST_OUTBOX_ARG, OUTBOX_ARGS, kind, message);
+	/* With a later time, a short delay could have passed, and the row would overtake earlier timers. */
+	message->created_at = now;
 	if (ladder)
 		put_onto_ladder(fcinfo, due, message);
 	else
@@ -146,7 +150,7 @@ schedule_at(FunctionCallInfo fcinfo, PayloadKind kind)
 	OutboxMessage message;
 
 	outbox_refuse_read_only("acemq.schedule_at()");
-	schedule(fcinfo, kind, due_time(fcinfo, "due", false, GetCurrentTimestamp()), &message);
+	schedule(fcinfo, kind, "due", false, &message);
 	PG_RETURN_TEXT_P(message.message_id);
 }
 
@@ -156,7 +160,7 @@ schedule_in(FunctionCallInfo fcinfo, PayloadKind kind)
 	OutboxMessage message;
 
 	outbox_refuse_read_only("acemq.schedule_in()");
-	schedule(fcinfo, kind, due_time(fcinfo, "delay", true, GetCurrentTimestamp()), &message);
+	schedule(fcinfo, kind, "delay", true, &message);
 	PG_RETURN_TEXT_P(message.message_id);
 }
 

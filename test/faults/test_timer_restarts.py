@@ -65,7 +65,8 @@ def assert_in_order(db, keys, count):
     arrived = {key: [] for key in range(1, keys + 1)}
     for key, n in (json.loads(message.body) for message in messages):
         arrived[key].append(n)
-    assert [key for key, numbers in arrived.items() if numbers != list(range(1, count + 1))] == []
+    disordered = {key: numbers for key, numbers in arrived.items() if numbers != list(range(1, count + 1))}
+    assert not disordered, str(disordered)[:5000]
 
 
 @pytest.mark.long_only
@@ -92,6 +93,15 @@ def test_many_timers_behind_a_failed_one_keep_their_order(db, count, restarts):
         await_new_ids(db, first + count - 101)
         restart(db)
     assert_in_order(db, 1, count * restarts)
+
+
+@pytest.mark.both_installs
+def test_timers_keep_their_order_if_the_delay_passes_during_the_call(db):
+    """On a busy machine that can happen to any short delay."""
+    db.sql(SCHEDULE, ("1 microsecond", "unbound", [1], list(range(1, 1001))))
+    await_failures(db, 1)
+    restart(db)
+    assert_in_order(db, 1, 1000)
 
 
 @pytest.mark.long_only
