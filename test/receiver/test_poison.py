@@ -23,13 +23,21 @@ def test_a_message_that_ends_its_process(db):
     handled = await_numbers(db, 99)
     assert (sorted(handled) if db.is_plain else handled) == [n for n in range(100) if n != 50]
     assert calls(db) - 99 in ((5, 6) if db.is_plain else (5,)) and db.status()["worker_pid"] == worker
+    await_consumer(db, parked=1, in_flight=0)
 
     # Its count is forgotten, so that it can be replayed.
     handler(db, name="handle_q")
     publish_numbers(db, [50])
     await_numbers(db, 100)
-    row = await_consumer(db, parked=1, in_flight=0)
-    assert row["acked"] + (row["duplicates"] if db.is_plain else 0) == 100
+
+    def handled_in_all():
+        row = consumer(db)
+        return row["acked"] + (row["duplicates"] if db.is_plain else 0)
+
+    # acemq-relay reports its counts with its next heartbeat.
+    eventually(lambda: handled_in_all() >= 100)
+    await_consumer(db, parked=1, in_flight=0)
+    assert handled_in_all() == 100
 
 
 @pytest.mark.long_only
