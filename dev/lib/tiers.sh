@@ -177,8 +177,8 @@ pgtap_on() {
 }
 
 sanitized_bad_bytes() {
-	local options=()
-	! beyond_gate || options=(-n 2 "--$size")
+	local options=(-n 2)
+	! beyond_gate || options+=("--$size")
 	PG_CONFIG=$sanitized_config run_pytest sanitize-bytes "${options[@]}" "$tree/test/bad_bytes"
 }
 
