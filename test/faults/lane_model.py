@@ -18,6 +18,7 @@ from cluster import fetch
 
 SESSIONS = 4
 TRANSACTIONS = 8
+LONGEST_HOLD = 60  # seconds; a back-off beyond retry_delay_max counts as over
 
 # With `per_key`, a bulk add begins a new lane after so many messages, so the relay falls behind while no lane is busy.
 Profile = collections.namedtuple("Profile", "share_scheduled bulk_sizes per_key interruption")
@@ -36,6 +37,11 @@ ADD_EACH = """
 ADD_MANY = """
     SELECT acemq.outbox_add_many('', 'q', array_fill('0'::jsonb, ARRAY[{count}]), message_ids => %s,
                                  ordering_keys => %s::text[], not_before => {due})"""
+OTHER_LANES = "SELECT 1 FROM acemq.outbox_pending WHERE (ordering_key = ANY (%s::text[])) IS NOT TRUE LIMIT 1"
+END_HOLDS = """
+    UPDATE acemq.outbox SET next_attempt_at = CASE WHEN next_attempt_at IS NOT NULL THEN now() END,
+                            leased_until = CASE WHEN leased_by = 'dead' THEN now() ELSE leased_until END
+    WHERE message_id = ANY (%s::text[]) AND caller_id"""
 
 
 @dataclasses.dataclass
@@ -178,14 +184,29 @@ class History:
         self.numbers = itertools.count()
 
     def leave_failures_and_leases(self):
-        """As a relay does that has died.  Each is on the first message of a lane from a bulk add."""
+        """As a relay does that has died.  Each is on the first message of a lane from a bulk add.
+
+        Half of them end by themselves.  On a busy machine they do so before the relay gets there, so the others
+        outlast the backlog.  Returns the messages that have those.
+        """
         heads = {message.key: message for message in reversed(self.messages)}
         heads = [head for head in heads.values() if head.key not in self.keys and head.kind == "ordinary"]
-        for head in self.random.sample(heads, len(heads) // 50):
-            head.held_until = time.time() + self.random.uniform(1, 2.5)
+        held = self.random.sample(heads, len(heads) // 50)
+        lasting = held[::2]
+        for head in held:
+            head.held_until = time.time() + (LONGEST_HOLD if head in lasting else self.random.uniform(1, 2.5))
             change = self.random.choice(("attempts = 1, next_attempt_at", "leased_by = 'dead', leased_until"))
             self.db.sql(f"UPDATE acemq.outbox SET {change} = to_timestamp(%s) WHERE message_id = %s AND caller_id",
                         (head.held_until, head.id))
+        return lasting
+
+    def release_after_the_backlog(self, heads):
+        keys = [head.key for head in heads]
+        await_until(lambda: not self.db.sql(OTHER_LANES, (keys,)), 90, "the lanes that are not held are empty")
+        now = time.time()
+        for head in heads:
+            head.held_until = min(head.held_until, now)
+        self.db.sql(END_HOLDS, ([head.id for head in heads],))
 
     def interrupt_relay(self):
         if self.profile.interruption == "pauses":
@@ -212,8 +233,9 @@ class History:
             for run in runs:
                 run.result()
             if is_takeover:
-                self.leave_failures_and_leases()
+                held = self.leave_failures_and_leases()
                 db.sql("SELECT acemq.relay_resume()")
+                self.release_after_the_backlog(held)
             waiting = "SELECT * FROM acemq.outbox_pending LIMIT 3"
             await_empty_outbox(db, 90, lambda: (self.name, db.sql(waiting), db.status()), rows="acemq.outbox_pending")
             last = db.value("SELECT acemq.outbox_add('', 'q', '0')")
