@@ -37,7 +37,6 @@ ADD_EACH = """
 ADD_MANY = """
     SELECT acemq.outbox_add_many('', 'q', array_fill('0'::jsonb, ARRAY[{count}]), message_ids => %s,
                                  ordering_keys => %s::text[], not_before => {due})"""
-OTHER_LANES = "SELECT 1 FROM acemq.outbox_pending WHERE (ordering_key = ANY (%s::text[])) IS NOT TRUE LIMIT 1"
 END_HOLDS = """
     UPDATE acemq.outbox SET next_attempt_at = CASE WHEN next_attempt_at IS NOT NULL THEN now() END,
                             leased_until = CASE WHEN leased_by = 'dead' THEN now() ELSE leased_until END
@@ -202,7 +201,8 @@ class History:
 
     def release_after_the_backlog(self, heads):
         keys = [head.key for head in heads]
-        await_until(lambda: not self.db.sql(OTHER_LANES, (keys,)), 90, "the lanes that are not held are empty")
+        other_lanes = f"acemq.outbox_pending WHERE (ordering_key = ANY (ARRAY{keys}::text[])) IS NOT TRUE"
+        await_empty_outbox(self.db, 90, rows=other_lanes)
         now = time.time()
         for head in heads:
             head.held_until = min(head.held_until, now)
