@@ -14,7 +14,7 @@
 #define PROGRAM_NAME "acemq-relay"
 
 /* The release that last changed the program's calls.  acemq._program_misfit() has the same number. */
-#define OLDEST_SCHEMA "4.0.0"
+#define OLDEST_SCHEMA "5.0.0"
 
 /* The exit status for a wrong argument or setting, which a restart cannot fix. */
 #define EXIT_USAGE 2

@@ -161,7 +161,7 @@ def test_a_database_that_cannot_be_used_gets_its_cause(module_db):
             assert console.rows("status", database=3)
 
 
-@pytest.mark.parametrize("version", ["3.0.0", "4.10.0", "40.0.0"])
+@pytest.mark.parametrize("version", ["4.0.0", "5.10.0", "50.0.0"])
 @pytest.mark.long_only(except_every=3)
 def test_a_schema_of_another_version_is_refused(offline, version):
     define_consumer(offline)

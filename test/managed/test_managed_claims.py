@@ -76,7 +76,7 @@ def test_a_claim_passes_the_row_lock_of_a_user_but_not_that_of_a_relay(either):
     """The lane has no key.  Its first message is locked, and has a lease that the claim may take over."""
     claim = "SELECT id FROM acemq._relay_claim('program', '1 min', 100, 100000, '{}', '{}', NULL, NULL)"
     report = "SELECT acemq._relay_report('{}', '{{}}', '{{1}}', '{{{}}}', '{{reason}}', '{{{}}}')"
-    renewal = "SELECT acemq._relay_heartbeat('4.0.0', 'program', '1 h', '{1}', NULL, '{}', NULL)"
+    renewal = "SELECT acemq._relay_heartbeat('5.0.0', 'program', '1 h', '{1}', NULL, '{}', NULL)"
     either.sql("SELECT acemq.outbox_add('', 'q', '1') FROM generate_series(1, 3)")
     locker = either.connect()
     for holder, lease, statement, claimed in [
@@ -138,6 +138,6 @@ def test_an_error_in_the_bookmark_is_reported_and_leases_are_renewed(two_rows):
     two_rows.sql(PROGRAM)
     two_rows.sql("ALTER FUNCTION acemq._occupied_ids RENAME TO missing")
     [(renewed, stall)] = two_rows.sql(
-        "SELECT renewed, stall FROM acemq._relay_heartbeat('4.0.0', 'program', '1 h', '{1}', NULL, '{}', NULL)")
+        "SELECT renewed, stall FROM acemq._relay_heartbeat('5.0.0', 'program', '1 h', '{1}', NULL, '{}', NULL)")
     assert renewed and "_occupied_ids" in stall
     assert two_rows.value("SELECT leased_until > now() + interval '50 min' FROM acemq.outbox WHERE id = 1")

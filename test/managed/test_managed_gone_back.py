@@ -23,7 +23,7 @@ class Program:
         self.beats += 1
         [(fenced, bookmark)] = self.db.sql(
             "SELECT fenced, lasting_bookmark FROM acemq._relay_heartbeat("
-            "'4.0.0', %s, '1 min', '{}', '{state, idle}', ARRAY['published', %s], %s)",
+            "'5.0.0', %s, '1 min', '{}', '{state, idle}', ARRAY['published', %s], %s)",
             (self.name, str(self.beats), self.bookmark))
         if is_answered:
             self.bookmark = bookmark

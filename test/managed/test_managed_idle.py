@@ -56,7 +56,7 @@ def test_a_poll_that_reads_no_table_misses_no_message(plain):
 def test_the_version_changes_with_the_definitions(plain):
     session = plain.connect(True, user=OPERATOR)
     plain.sql("SELECT acemq.grant_access(%s, 'consumer')", (OPERATOR,))
-    fetch(session, "SET acemq_relay.version = '4.0.0'")
+    fetch(session, "SET acemq_relay.version = '5.0.0'")
     define = f"""SELECT acemq.consumer_define('q', 'q', '{handler(plain, "")}', '{{"run_as": "{OPERATOR}" %s}}')"""
     read = "SELECT acemq._consume_version('p', '1 h', 'take'), acemq._consume_definitions('p', '1 h', 'take')"
     for change in [define % "", "SELECT acemq.declare_queue('other')", "DELETE FROM acemq.declaration",

@@ -96,8 +96,8 @@ SELECT acemq._relay_report('r', '{0}', '{}', '{}', '{}', '{}');
 :leased; SELECT acemq._relay_report('r', '{0}', ARRAY[:row], '{failed}', '{test}', '{false}');
 :keep_for_a_day; SELECT acemq._relay_report('r', '{0}', '{}', '{}', '{}', '{}');
 -- == relay_heartbeat
-:leased; SELECT acemq._relay_heartbeat('4.0.0', 'r', '1 min', ARRAY[:row], '{state, idle}', '{}', NULL);
-SELECT acemq._relay_heartbeat('4.0.0', 'r', '1 min', '{}', NULL, '{}', jsonb_build_object(
+:leased; SELECT acemq._relay_heartbeat('5.0.0', 'r', '1 min', ARRAY[:row], '{state, idle}', '{}', NULL);
+SELECT acemq._relay_heartbeat('5.0.0', 'r', '1 min', '{}', NULL, '{}', jsonb_build_object(
     'epoch', acemq._outbox_epoch(), 'issued_at', now(), 'writers', '[]'::jsonb, 'look_at', now())::text);
 -- == relay_declarations
 SELECT acemq._relay_declarations('all'), acemq._relay_declarations('refused');

@@ -111,6 +111,7 @@ acemq.diagram() LIKE '%flowchart%' -> true
 count(*) FROM acemq.status -> 1
 count(*) > 5 FROM acemq.metrics -> true
 count(*) > 0 FROM acemq.doctor() -> true
+count(*) > 0 FROM acemq.checks -> true
 count(*) >= 0 FROM acemq.queues -> true
 acemq.key_id('\x00') IS NULL -> true
 acemq.consumer_create('c', 'q', 'take_back', max_attempts => 2) ->
@@ -118,6 +119,7 @@ acemq.consumer_alter('c', prefetch => 7) ->
 acemq.consumer_pause('c') ->
 acemq.consumer_resume('c') ->
 acemq.consumer_skip('c') -> 55000
+acemq.consumer_defer('c', 'later') ->
 prefetch FROM acemq.consumers WHERE name = 'c' -> 7
 acemq.consumer_drop('c') ->
 acemq.test_reset() ->

@@ -153,7 +153,7 @@ def test_overlapping_transactions(own_cluster, install, release, transactions, s
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("install, release", [("extension", PREVIOUS), ("plain", None)])
+@pytest.mark.parametrize("install, release", [("extension", PREVIOUS), ("plain", PREVIOUS), ("plain", None)])
 def test_it_does_not_wait_for_producers(own_cluster, install, release):
     with upgrading(own_cluster, install, release) as (db, connection, statement):
         fetch(db.connect(), STATEMENTS["add"] + USE_OF_STORES)

@@ -62,11 +62,12 @@ def test_rows_are_unchanged(shop, release):
     tables = re.findall(r"^COPY (acemq\.(?!identity).*?) FROM stdin;\n(.*?)^\\\.", dump, re.S | re.M)
     assert len(tables) == {"0.2.0": 10, "0.3.0": 11, "0.4.0": 11, "0.5.0": 13, "1.1.0": 16,
                            "1.1.1": 16, "1.2.0": 17, "1.2.1": 17, "1.3.0": 18, "1.4.0": 19,
-                           "1.5.0": 19, "2.0.0": 20, "2.1.0": 23, "3.0.0": 24}.get(release, 15)
+                           "1.5.0": 19, "2.0.0": 20, "2.1.0": 23, "3.0.0": 24, "4.0.0": 25}.get(release, 15)
     for table, rows in tables:
         stored = io.StringIO()
         shop.connect().cursor().copy_expert(f"COPY {table} TO STDOUT", stored)
-        assert rows and sorted(stored.getvalue().splitlines()) == sorted(rows.splitlines()), table
+        assert rows or (release, table.split()[0]) == ("4.0.0", "acemq.schema_guard"), "only 3.0.0 fills that table"
+        assert sorted(stored.getvalue().splitlines()) == sorted(rows.splitlines()), table
 
 
 @both_ways

@@ -7,7 +7,7 @@ CREATE OR REPLACE FUNCTION acemq._program_misfit(stated text, OUT message text, 
     LANGUAGE plpgsql
 AS $$
 DECLARE
-    oldest constant integer[] := ARRAY[4, 0];
+    oldest constant integer[] := ARRAY[5, 0];
     installed constant text := split_part(split_part(acemq.version(), 'SQL ', 2), ' ', 1);
     program constant integer[] := (string_to_array(stated, '.'))[1 : 2]::integer[];
 BEGIN

@@ -41,16 +41,22 @@ SELECT acemq.outbox_add('', 'parcel.weighed', '{"grams": 5}', reply_to => 'audit
 DELETE FROM acemq.outbox WHERE routing_key = 'parcel.weighed';
 COMMIT;
 
--- A release has given a consumer a new event, and has been rolled back without losing the binding.
-CREATE FUNCTION release_weighing(keys text[], subjects text[]) RETURNS void LANGUAGE sql AS $$
+-- A release has given a consumer a new event, and has been rolled back with a deferral of that event.
+CREATE FUNCTION release_weighing(keys text[], subjects text[], deferred text[] = '{}') RETURNS void LANGUAGE sql AS $$
     SELECT acemq.deploy_begin('weighing');
     SELECT acemq.declare_exchange('scales'), acemq.declare_queue('weighing');
     SELECT acemq.bind('weighing', 'scales', key) FROM unnest(keys) key;
     SELECT acemq.schema_register_as(subject, 1, 'json-schema', '{"required": ["kilos"]}') FROM unnest(subjects) subject;
     SELECT acemq.consumer_define('weighing', 'weighing', 'take_back');
+    SELECT acemq.consumer_defer('weighing', event) FROM unnest(deferred) event;
     SELECT acemq.deploy_end();
 $$;
 SELECT release_weighing('{weighed}', '{}');
 SELECT release_weighing('{weighed, weighed.v2}', '{weighed.v2}');
-SELECT release_weighing('{weighed, weighed.v2}', '{}');
+SELECT release_weighing('{weighed, weighed.v2}', '{}', deferred => '{weighed.v2}');
 DROP FUNCTION release_weighing;
+
+-- A repair is on record.
+SELECT acemq.outbox_add('orders', 'order.unwanted', '"unwanted"', message_id => 'unwanted');
+UPDATE acemq.outbox SET retired_at = now() WHERE message_id = 'unwanted';
+SELECT acemq.outbox_discard('unwanted', 'not wanted');

@@ -1,0 +1,1 @@
+-- The tables of 5.0.0 begin as those of 4.0.0.
