@@ -104,5 +104,5 @@ def released_versions():
 
 
 def migrations(release, left_out):
-    files = sorted((TOP / "sql/migrations" / release).glob("*.sql"))
+    files = sorted((TOP / "sql/upgrade/migrations" / release).glob("*.sql"))
     return "".join(file.read_text() for file in files if not file.name.endswith(left_out))

@@ -112,7 +112,7 @@ def test_nothing_that_a_dump_can_name_is_gone(old, current):
     before, now = ({name for (name,) in each.sql(NAMED, {"extension": install == "extension"})}
                    for each in (db, current[install]))
     gone = sorted(before - now)
-    assert len(before) > 50 and not gone, f"these need a placeholder, see sql/script/retired.sql: {gone}"
+    assert len(before) > 50 and not gone, f"these need a placeholder, see sql/upgrade/retired.sql: {gone}"
 
 
 def test_a_placeholder_makes_no_call_ambiguous(current):

@@ -8,7 +8,7 @@ import pytest
 import history
 from history import COMMITS, PREVIOUS, TOP, extension_script, migrations, plain_script, released_versions
 
-FOLDERS = [release for release in COMMITS if (TOP / "sql/migrations" / release).is_dir()]
+FOLDERS = [release for release in COMMITS if (TOP / "sql/upgrade/migrations" / release).is_dir()]
 
 
 def test_every_release_has_its_commit():
@@ -37,7 +37,7 @@ def test_released_migrations_are_unchanged():
     for release in FOLDERS:
         block = f"'{release}', '.')::integer[] THEN\n{migrations(release, '.extension.sql')}END IF;\n"
         unchanged = block in plain
-        assert unchanged, f"sql/migrations/{release} has changed; put the change into the newest folder"
+        assert unchanged, f"sql/upgrade/migrations/{release} has changed; put the change into the newest folder"
     script = extension_script(PREVIOUS).read_text()
     unchanged = "".join(migrations(release, ".plain.sql") for release in FOLDERS) in script
     assert unchanged, "a released *.extension.sql has changed; put the change into the newest folder"

@@ -211,6 +211,6 @@ def listed_and_altered(cluster, server, install, release):
 @pytest.mark.parametrize("release", [*map(long_only, RELEASES[:-1]), PREVIOUS])
 @pytest.mark.compares_installs
 def test_exactly_the_altered_tables_are_listed(own_cluster, server, release):
-    """The list in sql/script/lock.sql serves both installs."""
+    """The list in sql/upgrade/lock.sql serves both installs."""
     listed, altered = zip(*(listed_and_altered(own_cluster, server, install, release) for install in INSTALLS))
     assert set().union(*listed) == set().union(*altered)

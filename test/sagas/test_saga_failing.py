@@ -157,5 +157,6 @@ def test_the_update_forgets_waits_and_the_errors_of_purged_runs(app):
     drain(app)
     app.sql("""INSERT INTO acemq.saga_failure SELECT 's', 'a', gen_random_uuid(), error
                FROM unnest(ARRAY['timed out waiting for the signal "paid"', 'secret']) error""")
-    app.sql((pathlib.Path(__file__).parents[2] / "sql/migrations/0.9.1/30_saga_failures.extension.sql").read_text())
+    migrations = pathlib.Path(__file__).parents[2] / "sql/upgrade/migrations"
+    app.sql((migrations / "0.9.1/30_saga_failures.extension.sql").read_text())
     assert app.sql("SELECT error FROM acemq.saga_failure ORDER BY 1") == [("",), ("division by zero",)]
