@@ -199,6 +199,10 @@ audited_batches() {
 		"$tree"/test/consumer/test_{consumer_batches,shared_calls}.py
 }
 
+sanitized_without_preload() {
+	PG_CONFIG=$sanitized_config run_pytest sanitize-no-preload --release "$tree/test/lifecycle/test_without_preload.py"
+}
+
 # Times and memory are not what they are without a sanitizer, so only what tests behaviour runs here.
 tier_sanitize() {
 	check "build for the sanitizers" make_sanitized_server
@@ -209,6 +213,7 @@ tier_sanitize() {
 			check "pgTAP" pgtap_on "$sanitized_config"
 			check "sending and consuming, beside pgaudit" sanitized_and_audited
 			check "batches, beside pgaudit" audited_batches
+			check "every function without the preload" sanitized_without_preload
 		fi
 		check "nothing reported" nothing_reported
 	fi
@@ -221,12 +226,17 @@ cassert_pytest() {
 		"${cassert_folders[@]/#/$tree/test/}" "$tree"/test/outbox/test_{client,smoke}.py
 }
 
+cassert_without_preload() {
+	PG_CONFIG=$cassert_config run_pytest cassert-no-preload --release "$tree/test/lifecycle/test_without_preload.py"
+}
+
 tier_cassert() {
 	check "build PostgreSQL with assertions, and acemq for it" make_cassert_server
 	if [ "$checks_failed" = 0 ]; then
 		check "regression and isolation tests" regress_on "$cassert_config" "$run_dir/cassert-build"
 		check "pgTAP" pgtap_on "$cassert_config"
 		check "consumers, sagas and Avro" cassert_pytest
+		check "every function without the preload" cassert_without_preload
 	fi
 	close_checks
 }

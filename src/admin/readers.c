@@ -36,6 +36,7 @@
 PG_FUNCTION_INFO_V1(acemq_read_relay);
 PG_FUNCTION_INFO_V1(acemq_read_counters);
 PG_FUNCTION_INFO_V1(acemq_read_setup);
+PG_FUNCTION_INFO_V1(acemq_setting);
 PG_FUNCTION_INFO_V1(acemq_url_problem);
 PG_FUNCTION_INFO_V1(acemq_find);
 
@@ -325,6 +326,12 @@ acemq_read_setup(PG_FUNCTION_ARGS)
 	put_settings(json, acemq_my_slot());
 	put_competitors(json);
 	return end_document(json);
+}
+
+Datum
+acemq_setting(PG_FUNCTION_ARGS)
+{
+	return show_config_by_name(fcinfo);
 }
 
 Datum

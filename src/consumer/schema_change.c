@@ -95,6 +95,9 @@ add_pending(Oid database, SchemaChangeKind kind, Oid object)
 	PendingChange entry = {database, {kind, object}};
 	MemoryContext caller;
 
+	/* Without the preload there is no handler process to tell, and no callback that would forget the list. */
+	if (acemq_shared == NULL)
+		return;
 	if (pending != NIL && is_same_change(llast(pending), &entry))
 		return;
 	caller = MemoryContextSwitchTo(TopTransactionContext);

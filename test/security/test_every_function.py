@@ -13,6 +13,7 @@ import pytest
 from cluster import fetch
 from consuming import role
 from example_calls import EXAMPLES, EXTENSION_STATE, ROWS, STATE, VALUES
+from example_statements import FUNCTIONS, statement_of
 from ownership import TABLES
 
 pytestmark = pytest.mark.both_installs
@@ -40,25 +41,6 @@ CREATE TEMPORARY TABLE pending (n integer);
 CREATE CONSTRAINT TRIGGER probe AFTER INSERT ON pending INITIALLY DEFERRED
 FOR EACH ROW EXECUTE FUNCTION report_trigger()
 """
-
-FUNCTIONS = """
-SELECT proname, ARRAY(SELECT CASE WHEN typtype <> 'p' THEN format_type(t.oid, NULL) END
-                      FROM unnest(proargtypes) WITH ORDINALITY a (oid, n) JOIN pg_type t USING (oid) ORDER BY n),
-       CASE WHEN prorettype = 'trigger'::regtype THEN 'trigger' WHEN prokind = 'p' THEN 'CALL' ELSE 'SELECT' END
-FROM pg_proc WHERE pronamespace = 'acemq'::regnamespace AND has_function_privilege(%s, oid, 'EXECUTE')
- AND obj_description(oid, 'pg_proc') <> 'internal: a placeholder for older dumps'  -- it only raises an error
-ORDER BY 1, 2
-"""
-
-
-def statement_of(name, types, kind, values):
-    arguments = [argument.format(**values) for argument in EXAMPLES[name].arguments]
-    if kind == "trigger":
-        return (f"CREATE TEMPORARY TABLE changed (id integer PRIMARY KEY); CREATE TRIGGER t AFTER INSERT ON changed"
-                f" FOR EACH ROW EXECUTE FUNCTION acemq.{name}({', '.join(arguments)}); INSERT INTO changed VALUES (1)")
-    assert len(arguments) <= len(types), name
-    cast = [f"({argument})::{to}" if to else argument for argument, to in zip(arguments, types)]
-    return f"{kind} acemq.{name}({', '.join(cast)})"
 
 
 def run(session, statement):

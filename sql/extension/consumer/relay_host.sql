@@ -23,15 +23,11 @@ END $$;
 COMMENT ON FUNCTION acemq._consume_check_owner IS
     'internal: refuses tables that were transferred to another owner, in the extension only';
 
--- _read_counters() loads the library, which defines the settings.
 CREATE OR REPLACE FUNCTION acemq._consume_settings() RETURNS jsonb LANGUAGE plpgsql AS $$
 BEGIN
-    IF current_setting('acemq.max_body_size', true) IS NULL THEN
-        PERFORM acemq._read_counters();
-    END IF;
     RETURN jsonb_build_object(
-        'origin', current_setting('acemq.origin'), 'max_body_size', acemq._max_body_size(),
-        'retention', acemq._microseconds(current_setting('acemq.idempotency_retention')::interval));
+        'origin', acemq._setting('acemq.origin'), 'max_body_size', acemq._max_body_size(),
+        'retention', acemq._microseconds(acemq._setting('acemq.idempotency_retention')::interval));
 END $$;
 COMMENT ON FUNCTION acemq._consume_settings IS
     'internal: the settings that acemq-relay needs to consume';

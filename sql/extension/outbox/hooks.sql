@@ -51,5 +51,5 @@ CREATE OR REPLACE FUNCTION acemq._rung_for(due_at timestamptz, at timestamptz) R
 COMMENT ON FUNCTION acemq._rung_for IS 'internal: the queue of the ladder in which a message waits next';
 
 CREATE OR REPLACE FUNCTION acemq._worker_sends() RETURNS boolean
-    LANGUAGE sql STABLE AS $$ SELECT current_setting('acemq.relay')::boolean $$;
+    LANGUAGE sql STABLE AS $$ SELECT acemq._setting('acemq.relay')::boolean $$;
 COMMENT ON FUNCTION acemq._worker_sends IS 'internal: whether the relay in the server is turned on';
