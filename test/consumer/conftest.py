@@ -6,6 +6,18 @@ import subprocess
 import pytest
 
 import processes
+from consuming import role
+
+
+@pytest.fixture
+def operator(db):
+    """Runs a statement with only the privilege set operator, and returns its rows."""
+    def run(statement, *params, before=""):
+        return db.sql(f"{before} SET LOCAL ROLE {name}; {statement}", params or None)
+
+    with role(db, "operator") as name:
+        run.name = name
+        yield run
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from checks import await_until
-from consuming import WAIT, await_effects, call, handler, publish, role
+from consuming import WAIT, await_effects, call, handler, publish
 from dead_rows import await_rows, consume_to_table
 from failures import error_of
 
@@ -17,17 +17,6 @@ CHARGE = "IF (m.payload ->> 'cents')::integer < 0 OR m.payload -> 'order' IS NUL
 ORDER = {"order": 7, "cents": -1}
 BY_ORDER = {"ordered_by": "payload:order"}
 STORED = "SELECT d::text FROM acemq.dead_letter d ORDER BY id"
-
-
-@pytest.fixture
-def operator(db):
-    """Runs a statement, and returns its rows."""
-    def run(statement, *params, before=""):
-        return db.sql(f"{before} SET LOCAL ROLE {name}; {statement}", params or None)
-
-    with role(db, "operator") as name:
-        run.name = name
-        yield run
 
 
 def fail(db, body=ORDER, **properties):
@@ -148,3 +137,27 @@ def test_a_message_that_only_repeats_a_type_is_not_held_to_its_schema(db, operat
     letter = fail(db, {"answer": 1}, headers=header)
     assert letter["cause"] == "failed"
     assert operator("SELECT acemq.dead_letter_check(%s, '{}')", letter["id"]) == [(None,)]
+
+
+@pytest.mark.parametrize("options", [BY_ORDER, {}], ids=["holds_key", "holds_none"])
+def test_a_correction_as_text_keeps_its_bytes(db, operator, options):
+    correct = "SELECT acemq.dead_letter_correct(%s, %s)"
+    call(db, "schema_register_as", "order", 1, "json-schema", json.dumps(SCHEMA))
+    consume_to_table(db, CHARGE, **options)
+    text = '\ufeff{"$type": "Zoë",\r\n\t"order":7, "cents": -1, "rate": 1.10e0}\n'
+    letter = fail(db, text.encode(), content_type="application/json")
+    for wrong, code in ((None, "22004"), ("", "22P02"), ("{'order': 7}", "22P02"), ('{"order": 7}', "22023")):
+        assert error_of(operator, correct, letter["id"], wrong).pgcode == code
+    assert operator("""SELECT acemq.dead_letter_check_text(id, '{"order": 7}') LIKE '%%cents%%',
+                              acemq.dead_letter_check_text(id, %s) FROM acemq.dead_letters""", text,
+                    before="SET TRANSACTION READ ONLY;") == [(True, None)]
+
+    # Only the same bytes undo a correction.
+    for body, has_first_body in ((text.replace("-1", "-2"), True), (text.strip(), True), (text, False)):
+        assert operator(correct, letter["id"], body) == [(True,)]
+        letter, = await_rows(db, 1)
+        assert (letter["body"], bool(letter["first_body"])) == ("\\x" + body.encode().hex(), has_first_body)
+
+    corrected = text.replace("-1", "45")
+    assert operator(correct, letter["id"], corrected) == [(True,)]
+    assert await_effects(db, 1)[0]["body"] == "\\x" + corrected.encode().hex()

@@ -52,6 +52,9 @@ SELECT acemq.outbox_release_all('other');
 :retired; SELECT acemq.outbox_discard('m', 'test');
 -- == discard_generated_id
 SELECT acemq.outbox_discard('unknown', 'test');
+-- == outbox_change
+:retired; SELECT acemq.outbox_change(id, token, 'release') FROM acemq.outbox_retired WHERE id = :row;
+SELECT acemq.outbox_change(id, token, 'discard', 'test') FROM acemq.outbox_pending WHERE id = :row;
 -- == outbox_resend
 :keep_for_a_day;
 SELECT acemq.outbox_resend('x', now(), now(), 'y');
@@ -187,6 +190,10 @@ SELECT acemq._dead_letter_add(id, 'parked', jsonb_populate_record(acemq.make_mes
                               NULL, NULL, '\x0000', '2', NULL, '{}')
 FROM acemq.consumer WHERE name = 'rows';
 SELECT acemq.dead_letter_restore(currval('acemq.dead_letter_id_seq'));
+-- == dead_letter_change
+:holder; SELECT acemq.dead_letter_check_text(0, '2');
+SELECT acemq.dead_letter_correct(id, '2', token::text) FROM acemq.dead_letter WHERE id = 0;
+SELECT acemq.dead_letter_change(id, token::text, 'discard') FROM acemq.dead_letter WHERE id = 0;
 -- == dead_letter_ids
 SELECT acemq.dead_letter_ids(), acemq.dead_letter_ids(0, 10, 'group');
 -- == first_bodies
@@ -288,7 +295,7 @@ SELECT acemq.consumer_create('c', 'sink', 'work'), acemq.consumer_defer('c', 'ev
 -- == consumer_skip
 SELECT acemq.consumer_create('c', 'sink', 'work', on_error => 'stop');
 UPDATE acemq.consumer SET stopped = '{"message": "m"}' WHERE name = 'c';
-SELECT acemq.consumer_skip('c');
+SELECT acemq.consumer_change('c', 'stale', 'skip'), acemq.consumer_skip('c');
 -- == consumer_scope
 INSERT INTO acemq.idempotency SELECT scope || ':' || 1, 'CONFIRMED', NULL, now(), 'infinity' FROM unnest('{c, other}'::text[]) scope;
 SELECT acemq.consumer_create('c', 'sink', 'work'), acemq.consumer_alter('c', idempotency_scope => 'other');

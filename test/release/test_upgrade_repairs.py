@@ -57,6 +57,6 @@ def test_old_dead_letters_are_described_grouped_and_checked(own_cluster, install
 
         for row_id in range(2, 7):
             assert "version 2" in error_of(call, db, "dead_letter_retry", row_id, '{"cents": 1}').diag.message_primary
-        assert call(db, "dead_letter_discard", 1)
+        assert db.value("SELECT acemq.dead_letter_change(id, token, 'discard') FROM acemq.dead_letters WHERE id = 1")
         assert db.sql("SELECT state, role FROM acemq.find_message_rows('m0')") == [("discarded", operator)]
         assert db.sql("SELECT action FROM acemq.repairs") == [("discarded",)]

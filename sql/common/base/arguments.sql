@@ -32,6 +32,19 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._require_at_least IS 'internal: refuses a number that is too small';
 
+CREATE OR REPLACE FUNCTION acemq._require_one_of(argument text, value text, valid text[]) RETURNS void
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    IF (value = ANY (valid)) IS NOT TRUE THEN
+        PERFORM acemq._require(argument, value);
+        RAISE invalid_parameter_value USING
+            MESSAGE = format('unrecognized value for argument "%s": "%s"', argument, value),
+            HINT = format('Valid values: "%s".', array_to_string(valid, '", "'));
+    END IF;
+END $$;
+COMMENT ON FUNCTION acemq._require_one_of IS 'internal: refuses a null, and a text that is not listed';
+
 CREATE OR REPLACE FUNCTION acemq._require_near(argument text, value timestamptz) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     IF abs(extract(epoch FROM value) - extract(epoch FROM clock_timestamp())) > 36525 * 86400.0 THEN

@@ -52,3 +52,10 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._consumer_follow_role IS
     'internal: gives a consumer and its dead letters the new name of their role';
+
+-- A view calls functions with the reader's privileges, so it repeats the rule of _may_become().
+CREATE OR REPLACE VIEW acemq._own_role AS
+SELECT rolname FROM pg_catalog.pg_roles
+WHERE pg_catalog.pg_has_role(oid, CASE WHEN pg_catalog.current_setting('server_version_num')::integer >= 160000
+                                       THEN 'SET' ELSE 'MEMBER' END);
+COMMENT ON VIEW acemq._own_role IS 'internal: the roles that the current role may become';

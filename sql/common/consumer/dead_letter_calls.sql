@@ -129,10 +129,13 @@ COMMENT ON FUNCTION acemq._retry_through_outbox IS 'internal: sends a dead lette
 
 -- One statement may call this for every row of the table.  So nothing here starts a subtransaction or queues a trigger,
 -- and the plans must not depend on how many rows the table had when the session first used it.
-CREATE OR REPLACE FUNCTION acemq._dead_letter_retry(caller acemq._caller, id bigint, payload jsonb) RETURNS boolean
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+--
+-- A correction is either a `payload` or a `body`, as correction.sql explains.
+CREATE OR REPLACE FUNCTION acemq._retry_row(caller name, id bigint, payload jsonb, body bytea) RETURNS boolean
+    LANGUAGE plpgsql
 AS $$
 DECLARE
+    is_correction constant boolean := payload IS NOT NULL OR body IS NOT NULL;
     d acemq.dead_letter;
     c acemq.consumer;
 BEGIN
@@ -144,7 +147,7 @@ BEGIN
             hint => 'Remove it with acemq.dead_letter_discard().  acemq.saga_retry() repeats a failed compensation.');
         RETURN false;
     END IF;
-    IF payload IS NOT NULL THEN
+    IF is_correction THEN
         PERFORM acemq._await_taken_row(id);
     END IF;
     d := acemq._dead_letter_take(caller, id);
@@ -152,13 +155,13 @@ BEGIN
         RETURN false;
     END IF;
     c := acemq._dead_letter_destination(caller, d);
-    IF payload IS NOT NULL THEN
+    IF is_correction THEN
         -- The consumer drops it as a duplicate, and its key goes on.
         IF d.lane IS NOT NULL AND acemq._has_had_its_turn(d) THEN
             PERFORM acemq._retry_in_place(d);
             RETURN false;
         END IF;
-        d := acemq._dead_letter_corrected(caller, d, payload);
+        d := acemq._corrected_row(caller, c, d, payload, body);
     END IF;
 
     IF d.lane IS NOT NULL THEN
@@ -169,6 +172,14 @@ BEGIN
     END IF;
     PERFORM acemq._retry_through_outbox(c, d);
     RETURN true;
+END $$;
+COMMENT ON FUNCTION acemq._retry_row IS 'internal: retries a row, perhaps with a correction; false if it is gone';
+
+CREATE OR REPLACE FUNCTION acemq._dead_letter_retry(caller acemq._caller, id bigint, payload jsonb) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+BEGIN
+    RETURN acemq._retry_row(caller, id, payload, NULL);
 END $$;
 COMMENT ON FUNCTION acemq._dead_letter_retry IS 'internal: dead_letter_retry() on behalf of the caller';
 

@@ -26,7 +26,8 @@ SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type
            pg_catalog.substring(d.error, 'the endpoint answered ([0-9]+)'),
            CASE WHEN d.error_context IS NULL THEN regexp_replace(
                left(d.error, 2000), '[A-Za-z_-]*[0-9][A-Za-z0-9_-]*', '', 'g') END
-       ], 0)) COLLATE "C" AS old_error_group
+       ], 0)) COLLATE "C" AS old_error_group,
+       coalesce(d.token::text, 'none') AS token
 FROM acemq.dead_letter d,
      LATERAL (SELECT coalesce(d.first_body, d.body)) AS received (body),
      LATERAL (SELECT CASE WHEN d.claim IS NOT NULL THEN coalesce(d.claimed_body, received.body)

@@ -1,19 +1,12 @@
 -- The two views of acemq.dead_letter.  The messages that only wait have a view of their own, so that a
 -- statement which discards all dead letters cannot delete a message that has never failed.
 
--- A view calls functions with the reader's privileges, so it repeats the rule of _may_become().
-CREATE OR REPLACE VIEW acemq._own_role AS
-SELECT rolname FROM pg_catalog.pg_roles
-WHERE pg_catalog.pg_has_role(oid, CASE WHEN pg_catalog.current_setting('server_version_num')::integer >= 160000
-                                       THEN 'SET' ELSE 'MEMBER' END);
-COMMENT ON VIEW acemq._own_role IS 'internal: the roles that the current role may become';
-
 CREATE OR REPLACE VIEW acemq._own_dead_letter AS
 SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
        d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at,
        d.consumer_id, d.lane, d.ordering_key, d.received_at, d.due_at,
        d.version, d.content_type, d.routing_key, d.first_payload, d.first_body,
-       d.cause, d.awaits, d.error_group, d.old_error_group
+       d.cause, d.awaits, d.error_group, d.old_error_group, d.token
 FROM acemq._described_dead_letter d
 WHERE (SELECT pg_catalog.has_function_privilege('acemq.relay_pause()'::regprocedure, 'EXECUTE')
               OR pg_catalog.has_table_privilege('acemq.dead_letter'::regclass, 'SELECT'))
@@ -29,14 +22,14 @@ CREATE OR REPLACE VIEW acemq._grouped_dead_letter AS
 SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
        d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at, d.consumer_id,
        d.lane, d.ordering_key, d.version, d.content_type, d.routing_key, d.first_payload,
-       d.first_body, d.cause, d.awaits, d.error_group
+       d.first_body, d.cause, d.awaits, d.error_group, d.token
 FROM acemq._own_dead_letter d
 WHERE (d.error_group IS NOT NULL) IS TRUE AND d.kind IN ('dead_lettered', 'parked')
 UNION ALL
 SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
        d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at, d.consumer_id,
        d.lane, d.ordering_key, d.version, d.content_type, d.routing_key, d.first_payload,
-       d.first_body, d.cause, d.awaits, d.old_error_group
+       d.first_body, d.cause, d.awaits, d.old_error_group, d.token
 FROM acemq._own_dead_letter d
 WHERE d.error_group IS NULL AND d.kind IN ('dead_lettered', 'parked');
 COMMENT ON VIEW acemq._grouped_dead_letter IS
@@ -51,7 +44,7 @@ SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type
            WHERE behind.consumer_id = d.consumer_id AND behind.lane = d.lane AND behind.id > d.id)
        END AS held,
        d.version, d.content_type, d.routing_key, d.first_payload, d.first_body,
-       d.cause, d.awaits IS NOT NULL AS awaits_release, d.error_group
+       d.cause, d.awaits IS NOT NULL AS awaits_release, d.error_group, d.token
 FROM acemq._grouped_dead_letter d;
 
 COMMENT ON VIEW acemq.dead_letters IS
@@ -85,11 +78,13 @@ COMMENT ON COLUMN acemq.dead_letters.awaits_release IS
     'whether it only waits for a release of its consumer that can read it';
 COMMENT ON COLUMN acemq.dead_letters.error_group IS
     'a short text that is equal for dead letters with the same kind of error';
+COMMENT ON COLUMN acemq.dead_letters.token IS
+    'the argument of dead_letter_change() and dead_letter_correct(); it changes with every failure and repair';
 
 CREATE OR REPLACE VIEW acemq.held_messages WITH (security_barrier) AS
 SELECT d.id, d.consumer, d.queue, d.ordering_key, d.message_id, d.correlation_id, d.type, d.payload,
        d.body, d.headers, d.attempts, d.error, d.error_code, d.received_at, d.due_at,
-       d.version, d.content_type, d.routing_key, d.first_payload, d.first_body
+       d.version, d.content_type, d.routing_key, d.first_payload, d.first_body, d.token
 FROM acemq._own_dead_letter d
 WHERE d.kind = 'held';
 
@@ -116,3 +111,4 @@ COMMENT ON COLUMN acemq.held_messages.content_type IS 'as in acemq.dead_letters'
 COMMENT ON COLUMN acemq.held_messages.routing_key IS 'as in acemq.dead_letters';
 COMMENT ON COLUMN acemq.held_messages.first_payload IS 'as in acemq.dead_letters';
 COMMENT ON COLUMN acemq.held_messages.first_body IS 'as in acemq.dead_letters';
+COMMENT ON COLUMN acemq.held_messages.token IS 'as in acemq.dead_letters';

@@ -84,7 +84,8 @@ BEGIN
     UPDATE acemq.dead_letter r
     SET body = d.body, payload = d.payload, properties = d.properties,
         key = d.key, key_scope = d.key_scope, key_selector = d.key_selector,
-        corrected_at = NULL, first_properties = NULL, first_body = NULL, first_payload = NULL
+        corrected_at = NULL, first_properties = NULL, first_body = NULL, first_payload = NULL,
+        token = DEFAULT
     WHERE r.id = d.id;
     RETURN true;
 END $$;

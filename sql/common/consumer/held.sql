@@ -152,7 +152,7 @@ AS $$
 BEGIN
     UPDATE acemq.dead_letter d
     SET attempts = failed.attempts, due_at = failed.due_at, error = failed.error,
-        error_code = failed.error_code, taken_until = NULL,
+        error_code = failed.error_code, taken_until = NULL, token = DEFAULT,
         postponed_since = CASE WHEN failed.attempts = d.attempts
                                THEN coalesce(d.postponed_since, now()) END,
         postponed_at = CASE WHEN failed.attempts = d.attempts THEN now() END,

@@ -148,7 +148,7 @@ BEGIN
         claimed_body = d.claimed_body, awaits = NULL, corrected_at = d.corrected_at,
         first_properties = d.first_properties, first_body = d.first_body,
         first_payload = d.first_payload, key = d.key, key_scope = d.key_scope,
-        key_selector = d.key_selector
+        key_selector = d.key_selector, token = DEFAULT
     WHERE r.id = d.id;
 END $$;
 COMMENT ON FUNCTION acemq._retry_in_place IS

@@ -266,7 +266,7 @@ BEGIN
     ELSE
         UPDATE acemq.dead_letter d
         SET attempts = d.attempts + failures, due_at = _test_delay.due_at, error = _test_delay.error,
-            error_code = code
+            error_code = code, token = DEFAULT
         WHERE d.id = held.id;
         PERFORM acemq._test_withdraw(row_id);
     END IF;

@@ -7,7 +7,7 @@ AS $$
 BEGIN
     PERFORM acemq._refuse_correction(refusal.message)
     FROM (SELECT) AS message LEFT JOIN acemq.consumer c ON c.queue = $1,
-         acemq._correction_refusal(c, m, payload) refusal
+         acemq._body_refusal(c, m, convert_to(payload::text, 'UTF8')) refusal
     WHERE c.id IS NOT NULL OR refusal.sqlstate = '22023';
 END $$;
 COMMENT ON FUNCTION acemq._check_resent_payload IS
