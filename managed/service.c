@@ -29,6 +29,7 @@
 #include "scheduler/scheduler.h"
 #include "send/outbox_watch.h"
 #include "send/sender.h"
+#include "takeover.h"
 #include "topology/declarations.h"
 #include "topology/queues.h"
 
@@ -271,7 +272,7 @@ send_step(void)
 static bool
 consume_step(void)
 {
-	if ((!service.sends || fence_state() != FENCE_UNKNOWN) && consumers_step())
+	if ((!service.sends || fence_state() != FENCE_UNKNOWN) && takeover_step())
 	{
 		if (!service.sends)
 			fence_note(consumers_setup()->fence);
@@ -407,6 +408,7 @@ service_run(bool sends, int poll_ms, int lease_ms, bool wants_hints)
 	if (http_is_configured())
 		consumers_serve_endpoints(http_sharing_problem());
 	receiver_init(&slot);
+	database_on_wait(takeover_give_way_if_due);
 	service.sends = sends;
 	if (!sends)
 		receiver_run_alone();

@@ -19,6 +19,8 @@ extern bool intake_needs_definition(const Intake *intake);
 extern bool intake_needs_connection(const Intake *intake);
 /* It has no subscription and no job.  Only then may it be freed, with pfree(). */
 extern bool intake_is_idle(const Intake *intake);
+/* Does the broker hold messages for it, or may it be about to? */
+extern bool intake_is_subscribed(const Intake *intake);
 /* What stopped it may have been fixed. */
 extern void intake_try_now(Intake *intake);
 /* Has the broker newly refused it access?  True once. */

@@ -455,6 +455,15 @@ receiver_shutdown(void)
 	disconnect(NULL);
 }
 
+bool
+receiver_is_subscribed(const pg_uuid_t *consumer)
+{
+	for (int i = 0; i < receiver.nintakes; i++)
+		if (memcmp(&intake_stats(receiver.intakes[i])->id, consumer, UUID_LEN) == 0)
+			return intake_is_subscribed(receiver.intakes[i]);
+	return false;
+}
+
 pgsocket
 receiver_socket(void)
 {

@@ -21,6 +21,9 @@ extern bool receiver_leave(void);
 /* Disconnect.  What is not acknowledged returns to its queue. */
 extern void receiver_shutdown(void);
 
+/* Has this consumer a channel for its messages?  It changes nothing, so a host may ask in the middle of a step. */
+extern bool receiver_is_subscribed(const pg_uuid_t *consumer);
+
 /* What to wait for: PGINVALID_SOCKET for no socket, DT_NOEND for no deadline. */
 extern pgsocket receiver_socket(void);
 extern TimestampTz receiver_next_deadline(void);

@@ -5,6 +5,7 @@
 #ifndef ACEMQ_CONSUMERS_H
 #define ACEMQ_CONSUMERS_H
 
+#include "host/definitions.h"
 #include "host/fence_state.h"
 #include "stats/slot.h"
 #include "verdict/definition.h"
@@ -38,6 +39,10 @@ extern void consumers_forget(void);
 extern void consumers_shutdown(void);
 
 extern const ConsumerSetup *consumers_setup(void);
+/* What the last poll has found, which the receiver may not have read yet.  Valid until the next consumers_step(). */
+extern Definitions consumers_polled(void);
+/* How long the leases last at least, from the beginning of a poll that has succeeded. */
+extern int consumers_renewed_ms(void);
 
 /* Valid until the next consumers_step().  NULL if it was dropped, or has changed since the job was assigned. */
 extern const Definition *consumers_find(const JobHeader *job);

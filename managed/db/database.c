@@ -11,6 +11,7 @@
  * would count a return for each message that a consumer holds.  Its answers are
  * read meanwhile too, or the wait for a distant database would count as the
  * broker's time, and a queue's counts are distrusted if they come late.
+ * So no connection blocks, and every wait goes through await_socket().
  */
 #include "database.h"
 
@@ -45,6 +46,7 @@ static volatile sig_atomic_t silence_s = SILENCE_S;
 static struct
 {
 	const char *dbname;
+	void (*on_wait)(void);
 	PGconn *conn;
 	TimestampTz failed_at;
 	TimestampTz warned_of_crash_at;
@@ -100,6 +102,12 @@ void
 database_init(const char *dbname)
 {
 	database.dbname = dbname;
+}
+
+void
+database_on_wait(void (*callback)(void))
+{
+	database.on_wait = callback;
 }
 
 void
@@ -221,20 +229,32 @@ result_is_passing(const PGresult *error)
 	       code == ERRCODE_QUERY_CANCELED || code == ERRCODE_READ_ONLY_SQL_TRANSACTION;
 }
 
-/* Wait a moment for a socket to become readable.  False if it has not. */
+/* Wait a moment for one of these events of poll().  False if none has come. */
 static bool
-await_socket(int socket)
+await_socket(int socket, short events)
 {
-	bool readable = poll(&(struct pollfd){socket, POLLIN}, 1, KEEP_ALIVE_MS) > 0;
+	bool is_ready = poll(&(struct pollfd){socket, events}, 1, KEEP_ALIVE_MS) > 0;
 
 	/* Short waits add up. */
-	if (!readable || has_passed(database.kept_alive_at, KEEP_ALIVE_MS))
+	if (!is_ready || has_passed(database.kept_alive_at, KEEP_ALIVE_MS))
 	{
+		if (database.on_wait != NULL)
+			database.on_wait();
 		broker_keep_alive();
 		database.kept_alive_at = GetCurrentTimestamp();
 	}
 	liveness_beat();
-	return readable;
+	return is_ready;
+}
+
+/* The same for an answer, or for room to send the rest of the request. */
+static bool
+await_server(PGconn *conn)
+{
+	short events = PQflush(conn) == 1 ? POLLIN | POLLOUT : POLLIN;
+
+	/* A flush that cannot write reads instead, and may have got the answer. */
+	return !PQisBusy(conn) || await_socket(PQsocket(conn), events);
 }
 
 /* The connection string overrides what stands before "dbname". */
@@ -285,7 +305,7 @@ connect_to(const char *application, const Host *host)
 	if (pipe(connecting.done) != 0 || (errno = pthread_create(&thread, NULL, connect_in_thread, &connecting)) != 0)
 		elog(FATAL, "could not start a thread: %m");
 	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	while (!await_socket(connecting.done[0]))
+	while (!await_socket(connecting.done[0], POLLIN))
 		continue;
 	pthread_join(thread, NULL);
 	close(connecting.done[0]);
@@ -306,8 +326,7 @@ show(PGconn *conn, const char *setting, int wait_ms)
 		PGresult *result;
 
 		while (PQisBusy(conn))
-			if (await_socket(PQsocket(conn)) ? !PQconsumeInput(conn)
-			                                 : asked_at < after_ms(-Min(wait_ms, silence_s * 1000)))
+			if (await_server(conn) ? !PQconsumeInput(conn) : asked_at < after_ms(-Min(wait_ms, silence_s * 1000)))
 				return NULL;
 		result = PQgetResult(conn);
 		if (result == NULL)
@@ -380,7 +399,7 @@ may_be_misled(PGconn *conn)
 	return database.met_read_only && !is_writable(conn);
 }
 
-/* A connection in pipeline mode.  With NULL, *problem says why there is none. */
+/* A connection in pipeline mode that does not block.  With NULL, *problem says why there is none. */
 static PGconn *
 open_connection(const char *application, const char **problem)
 {
@@ -394,7 +413,7 @@ open_connection(const char *application, const char **problem)
 		conn = find_writable_host(application, tried);
 		PQfinish(tried);
 	}
-	if (PQstatus(conn) == CONNECTION_OK && PQenterPipelineMode(conn))
+	if (PQstatus(conn) == CONNECTION_OK && PQsetnonblocking(conn, true) == 0 && PQenterPipelineMode(conn))
 		return conn;
 	PQfinish(conn);
 	return NULL;
@@ -468,7 +487,7 @@ await_result(void)
 
 	while (PQisBusy(database.conn))
 	{
-		silent_ms = await_socket(PQsocket(database.conn)) ? 0 : silent_ms + KEEP_ALIVE_MS;
+		silent_ms = await_server(database.conn) ? 0 : silent_ms + KEEP_ALIVE_MS;
 		if (silent_ms >= silence_s * 1000)
 			return fail("the server does not answer");
 		if (!PQconsumeInput(database.conn))
@@ -689,10 +708,8 @@ database_connect_handler(bool is_further)
 	}
 	if (conn != NULL && is_further && !has_backend(conn))
 		problem = FULL_POOL_PROBLEM;
-	else if (conn != NULL && PQsetnonblocking(conn, true) == 0)
-		return conn;
 	else if (conn != NULL)
-		problem = PQerrorMessage(conn);
+		return conn;
 	fail_for_handlers(problem);
 	PQfinish(conn);
 	return NULL;

@@ -194,6 +194,14 @@ class History:
             self.send_burst()
             time.sleep(0.5)  # the primary works on messages that its standby will never have
 
+    def cut_off(self):
+        """The relay without its database gets a full prefetch, and the other one has to handle everything."""
+        await_until(lambda: self.site.sql("SELECT bool_and(state = 'consuming') FROM acemq.consumers")[0][0], self.wait)
+        with self.site.cut_off(self.generator):
+            for _ in range(3):
+                self.send_burst()
+            self.rest()
+
     # -- checks -------------------------------------------------------------
 
     def observe(self):

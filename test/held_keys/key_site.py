@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import pathlib
 import signal
 import time
 
@@ -12,6 +13,7 @@ from checks import await_until
 from cluster import fetch
 from endpoint_app import ACCEPTED, ROLE, SECRET, Answer, App
 from pooler import PgBouncer
+from proxy import Tunnel
 
 # All kinds of handler call act(), which follows the plans of key_model.py.
 HANDLERS = """
@@ -65,9 +67,9 @@ ROUTE_OPTIONS = READ_COMMITTED + " -c synchronous_commit=on"
 class Site:
     """A server of its own with one database.  Whatever acemq-relay serves has two such processes."""
 
-    def __init__(self, stack, install, vhost, kind, pooled=False, isolation="read committed"):
+    def __init__(self, stack, install, vhost, kind, pooled=False, isolation="read committed", tunnels=False):
         self.vhost, self.kind = vhost, kind
-        self.relays, self.pooler = [], None
+        self.relays, self.tunnels, self.pooler = [], {}, None
         cluster = stack.enter_context(managed.new_cluster(SETTINGS))
         self.standbys = stack.enter_context(contextlib.ExitStack())
         self.db = db = stack.enter_context(managed.plain_database(cluster, "shop") if install == "plain"
@@ -89,8 +91,18 @@ class Site:
             self.pooler.restart()
             environment |= self.pooler.environment()
         if db.is_plain or kind == "endpoint":
-            self.relays = [stack.enter_context(managed.Relay(db, vhost, "--lease=1s", command="consume", **environment))
-                           for _ in range(2)]
+            for _ in range(2):
+                relay = managed.Relay(db, vhost, "--lease=1s", command="consume", **environment)
+                if tunnels:
+                    self.lead_through(stack.enter_context(Tunnel(cluster.port)), relay)
+                self.relays.append(stack.enter_context(relay))
+
+    def lead_through(self, tunnel, relay):
+        """With this heartbeat, a successor waits ten seconds for the messages that another relay holds."""
+        self.db.sql(f"ALTER ROLE {self.role} PASSWORD 'secret'")
+        relay.environment |= {"PGHOST": "127.0.0.1", "PGPORT": str(tunnel.port), "PGPASSWORD": "secret",
+                              "ACEMQ_HEARTBEAT": "2s"}
+        self.tunnels[relay] = tunnel
 
     def sql(self, query, params=None):
         """On a new connection, because the faults end the old ones."""
@@ -148,6 +160,21 @@ class Site:
         if self.relays:
             with generator.choice(self.relays).frozen():
                 time.sleep(2)
+
+    @contextlib.contextmanager
+    def cut_off(self, generator):
+        """During this block the database is silent to the relay that has the lease, which keeps the broker."""
+        def holder():
+            names = self.sql("SELECT process FROM acemq.consumer_lease WHERE until > now()"
+                             " AND consumer IN (SELECT id FROM acemq.consumer)")
+            return next((relay for relay in self.relays for (name,) in names
+                         if f'starts as "{name}"' in pathlib.Path(relay.log).read_text()), None)
+
+        tunnel = self.tunnels[await_until(holder, what="a relay has the lease")]
+        tunnel.silent = True
+        generator.choice([tunnel.vanish, tunnel.end_links])()  # it waits in a call, or in its reconnects
+        yield
+        tunnel.begin_again()
 
     def cut_connections(self, generator):
         if self.pooler and generator.random() < 0.5:

@@ -3,7 +3,6 @@
 import json
 import signal
 import threading
-import time
 
 import pytest
 
@@ -11,7 +10,6 @@ import endpoint_app
 from checks import await_empty_outbox, await_until
 from consuming import await_consumer, await_effects, call, consumer, effects, handler, publish_all
 from held_orders import await_held
-from proxy import Tunnel
 from receiving import AT_GATE, closed_gate, consumer_timeout, eventually
 from wall_clock import clocked_database
 
@@ -176,21 +174,3 @@ def test_after_a_relay_was_killed_another_client_of_the_queue_delays_its_success
             process.start()
             publish(db, ["x1", "x2", "x3"])
             app.await_accepted(2)
-
-
-@pytest.mark.long_only
-def test_a_relay_without_its_database_returns_the_messages_before_its_successor_begins(db):
-    names = [f"a{n}" for n in range(40)]
-    with endpoint_app.App() as app, Tunnel(db.cluster.port) as tunnel:
-        app.handle = lambda _: time.sleep(0.1) or endpoint_app.ACCEPTED
-        first = relay(db, app, PGHOST="127.0.0.1", PGPORT=str(tunnel.port), PGPASSWORD="secret")
-        db.sql(f"ALTER ROLE {endpoint_app.ROLE} PASSWORD 'secret'")
-        with first:
-            endpoint_app.define(db, concurrency=1, prefetch=20)
-            publish(db, names)
-            app.await_accepted(2)
-            tunnel.shut()
-            tunnel.end_links()
-            with relay(db, app):
-                eventually(lambda: {message["id"] for message in app.accepted} == set(names))
-    assert list(dict.fromkeys(message["id"] for message in app.accepted)) == names

@@ -64,6 +64,16 @@ def test_the_default_order_beside_messages_without_a_key(new_site, kind, seed, l
 @pytest.mark.long_only
 @pytest.mark.both_installs
 @pytest.mark.parametrize("seed", SEEDS)
+def test_one_of_two_relays_loses_the_database(new_site, install, seed, long_run):
+    """In the extension, only endpoints have relays."""
+    site = new_site("single" if install == "plain" else "endpoint", tunnels=True)
+    live(site, f"cut off {seed}", ["cut_off", "cut_off", "kill", "rename", *CALM] * (4 if long_run else 1),
+         DefaultHistory)
+
+
+@pytest.mark.long_only
+@pytest.mark.both_installs
+@pytest.mark.parametrize("seed", SEEDS)
 def test_the_broker_dies_after_each_move(new_site, seed, long_run):
     live(new_site("single"), f"killed {seed}", ["move_and_kill_broker"] * (12 if long_run else 3))
 
