@@ -1,8 +1,9 @@
-"""The rules for the SQL function files, for dev/check-layers.  sql/README.md describes the layout.
+"""The rules for the SQL files, for dev/check-layers.  sql/README.md describes the layout.
 
 A call is any use of acemq.NAME outside comments and single quotes, because hints name functions too.
 """
 
+import itertools
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,6 +18,7 @@ UPWARD_CALLS = {
 }
 
 DEFINITION = re.compile(r"^CREATE OR REPLACE (?:FUNCTION|VIEW) acemq\.(\w+)", re.M)
+INDEX = re.compile(r"CREATE (?:UNIQUE )?INDEX (\w+)")
 NOT_CODE = re.compile(r"--.*|'[^']*'")
 
 
@@ -49,12 +51,30 @@ def upward_calls(sources: dict[Path, str], defined: dict[Path, set[str]]) -> Ite
         yield f"{caller} no longer uses {name}, so remove that from UPWARD_CALLS"
 
 
+def is_in_a_script(path: Path) -> bool:
+    match path.parent.parts[1:]:
+        case [part, feature] if part in (*PARTS, "tables"):
+            return feature in features()
+        case ["script"] | ["tables"] | ["upgrade"] | ["upgrade", "early" | "tables"] | ["upgrade", "migrations", _]:
+            return True
+    return False
+
+
+def unexplained_indexes() -> Iterator[str]:
+    for path in sorted(Path("sql/tables").rglob("*.sql")):
+        for before, line in itertools.pairwise(["", *path.read_text().splitlines()]):
+            if (index := INDEX.match(line)) and not before.startswith("--"):
+                yield f"{path}: a comment above {index[1]} must say which query needs it"
+
+
 def sql_problems() -> Iterator[str]:
-    sources = {path: path.read_text() for part in PARTS for path in sorted(Path("sql", part).rglob("*.sql"))}
-    for path in list(sources):
-        if len(path.parts) != 4 or path.parent.name not in features():
-            del sources[path]
-            yield f"{path}: no script has this file, because its folder is not in SQL_FEATURES"
+    sources = {}
+    for path in sorted(Path("sql").glob("*/**/*.sql")):
+        if not is_in_a_script(path):
+            yield f"{path}: no script has this file, because its folder is not in SQL_FEATURES or sql/README.md"
+        elif path.parts[1] in PARTS:
+            sources[path] = path.read_text()
+    yield from unexplained_indexes()
     defined = {path: set(DEFINITION.findall(text)) for path, text in sources.items()}
     yield from misplaced_twins(defined)
     yield from upward_calls(sources, defined)

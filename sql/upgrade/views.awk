@@ -1,7 +1,7 @@
 # Rewrites an upgrade script in place, so that it replaces a view only if that changes it.
 # CREATE OR REPLACE VIEW would lock out the view's readers in either case.
 #
-# The statements also replace the line @VIEWS@, because script/lock.sql must know them in advance.
+# The statements also replace the line @VIEWS@, because lock.sql must know them in advance.
 # A statement ends with a semicolon at the end of a line.
 
 statement != "" || /^CREATE OR REPLACE VIEW / {

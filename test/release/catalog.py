@@ -1,20 +1,25 @@
 """Everything the catalogs say about the extension, without what differs from database to database (oids).
 
-Two databases with the same version have equal catalogs, however they came to
-it.  Order of columns counts, gaps that dropped ones left do not: `ALTER TABLE`
-can append a column, so the install script has new ones at the end too.
+Two databases with the same version have equal catalogs, whether sql/tables made
+them or the migrations.  Order of columns counts, gaps that dropped ones left do not:
+`ALTER TABLE` can only append a column, so sql/tables has new ones at the end too.
 
 May depend on: nothing of ours.
 """
 
-# Relations, functions and the rest that belong to the extension, as objects with an oid.
+# Relations, functions and the rest that belong to the extension, as objects with an oid.  Indexes, triggers,
+# constraints and the attributes of composite types are no members, but parts of one.
 _MEMBERS = """
     WITH members AS (
         SELECT classid, objid FROM pg_catalog.pg_depend
         WHERE refclassid = 'pg_catalog.pg_extension'::regclass AND deptype = 'e'
           AND refobjid = (SELECT oid FROM pg_catalog.pg_extension WHERE extname = 'acemq')),
     relations AS (
-        SELECT c.* FROM pg_catalog.pg_class c JOIN members m ON m.classid = 'pg_catalog.pg_class'::regclass AND m.objid = c.oid),
+        SELECT tableoid, * FROM pg_catalog.pg_class WHERE relnamespace = 'acemq'::regnamespace),
+    parts AS (
+        SELECT tableoid AS classid, oid AS objid FROM relations
+        UNION ALL SELECT tableoid, oid FROM pg_catalog.pg_trigger WHERE tgrelid IN (SELECT oid FROM relations)
+        UNION ALL SELECT tableoid, oid FROM pg_catalog.pg_constraint WHERE connamespace = 'acemq'::regnamespace),
     functions AS (
         SELECT p.* FROM pg_catalog.pg_proc p JOIN members m ON m.classid = 'pg_catalog.pg_proc'::regclass AND m.objid = p.oid)
 """
@@ -41,7 +46,8 @@ _QUERIES = {
         SELECT i.type || ' ' || i.identity FROM members m, pg_identify_object(m.classid, m.objid, 0) i""",
     "comment": """
         SELECT i.type || ' ' || i.identity, d.description
-        FROM members m JOIN pg_description d ON d.classoid = m.classid AND d.objoid = m.objid, pg_identify_object(d.classoid, d.objoid, d.objsubid) i""",
+        FROM (TABLE members UNION TABLE parts) m JOIN pg_description d ON d.classoid = m.classid AND d.objoid = m.objid,
+             pg_identify_object(d.classoid, d.objoid, d.objsubid) i""",
     "dumped table": """
         SELECT t.rel::regclass::text, t.condition FROM pg_extension e, unnest(e.extconfig, e.extcondition) t (rel, condition)
         WHERE e.extname = 'acemq'""",
@@ -51,8 +57,8 @@ _QUERIES = {
     "relation": f"""
         SELECT oid::regclass::text, relkind, relpersistence, relreplident, relrowsecurity, reloptions, relowner::regrole::text,
                pg_get_viewdef(CASE WHEN relkind IN ('v', 'm') THEN oid END),
-               {_RELATION_RIGHTS}
-        FROM relations""",
+               {_RELATION_RIGHTS}, (SELECT t.reloptions FROM pg_class t WHERE t.oid = r.reltoastrelid)
+        FROM relations r""",
     "column": f"""
         SELECT r.oid::regclass || '.' || a.attname, row_number() OVER (PARTITION BY r.oid ORDER BY a.attnum),
                format_type(a.atttypid, a.atttypmod), a.attnotnull, a.attidentity, a.attgenerated, a.attstorage, a.attcompression,
@@ -100,9 +106,17 @@ _QUERIES = {
 }
 
 
+def first_rows(db) -> dict[str, int]:
+    """How many rows each table has, and the next value of each sequence.  An install adds a few rows."""
+    relations = db.sql("""SELECT relname, relkind FROM pg_catalog.pg_class
+                          WHERE relnamespace = 'acemq'::regnamespace AND relkind IN ('r', 'S')""")
+    measure = {"r": "count(*)", "S": "last_value + is_called::integer"}
+    return {name: db.value(f"SELECT {measure[kind]} FROM acemq.{name}") for name, kind in relations}
+
+
 def facts(db):
     """Set of (kind, about what, ... ) of a database."""
-    found = set()
+    found = {("rows", *each) for each in first_rows(db).items()}
     db.sql("SET search_path = pg_catalog")
     for kind, query in _QUERIES.items():
         for row in db.sql(_MEMBERS + query):

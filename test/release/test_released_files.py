@@ -1,14 +1,12 @@
 """What a release has shipped stays: its commit, and its migrations."""
 
-import re
+import pathlib
 import subprocess
 
 import pytest
 
 import history
-from history import COMMITS, PREVIOUS, TOP, extension_script, migrations, plain_script, released_versions
-
-FOLDERS = [release for release in COMMITS if (TOP / "sql/upgrade/migrations" / release).is_dir()]
+from history import COMMITS, PREVIOUS, TOP, released_versions, this_version
 
 
 def test_every_release_has_its_commit():
@@ -30,14 +28,13 @@ def test_the_history_has_the_commit_of_a_release(release):
     assert f"'{release}'" in (history.source_of(release, "acemq.control") / "acemq.control").read_text()
 
 
+def migration_files(tree: pathlib.Path) -> dict[str, bytes]:
+    return {f"{path.parent.name}/{path.name}": path.read_bytes() for path in tree.glob("sql/**/migrations/*/*.sql")}
+
+
 def test_released_migrations_are_unchanged():
-    """A database that has run them would never get the change.  The released scripts hold them as they were."""
-    plain = plain_script(PREVIOUS).read_text()
-    assert re.findall(r"^IF installed_release < string_to_array\('(.*?)'", plain, re.M) == FOLDERS
-    for release in FOLDERS:
-        block = f"'{release}', '.')::integer[] THEN\n{migrations(release, '.extension.sql')}END IF;\n"
-        unchanged = block in plain
-        assert unchanged, f"sql/upgrade/migrations/{release} has changed; put the change into the newest folder"
-    script = extension_script(PREVIOUS).read_text()
-    unchanged = "".join(migrations(release, ".plain.sql") for release in FOLDERS) in script
-    assert unchanged, "a released *.extension.sql has changed; put the change into the newest folder"
+    """A database that has run them would never get the change."""
+    released = migration_files(history.source_of(PREVIOUS, "sql"))
+    today = {name: text for name, text in migration_files(TOP).items() if not name.startswith(f"{this_version()}/")}
+    changed = sorted({name for name, _ in released.items() ^ today.items()})
+    assert len(released) > 100 and not changed, f"put the change of {changed} into the newest folder"

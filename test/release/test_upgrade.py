@@ -30,6 +30,11 @@ CREATE TABLE acemq.made_up_table (
 COMMENT ON COLUMN acemq.made_up_table.name IS 'a column';
 GRANT SELECT ON acemq.made_up_table TO pg_monitor;
 CREATE INDEX made_up_index ON acemq.made_up_table (name) WHERE made_at IS NOT NULL;
+COMMENT ON INDEX acemq.made_up_index IS 'an index';
+CREATE TRIGGER made_up BEFORE DELETE ON acemq.made_up_table EXECUTE FUNCTION acemq._consumer_guard();
+COMMENT ON TRIGGER made_up ON acemq.made_up_table IS 'a trigger';
+INSERT INTO acemq.made_up_table (name) VALUES ('a row');
+CREATE TYPE acemq.made_up_type AS (one text COLLATE "C", two integer);
 CREATE VIEW acemq.made_up_view AS SELECT id FROM acemq.made_up_table;
 SELECT pg_catalog.pg_extension_config_dump('acemq.made_up_table', '');
 ALTER TABLE acemq.outbox ADD COLUMN made_up integer NOT NULL DEFAULT 0;
@@ -50,7 +55,12 @@ FAULTS = [
     ("'SELECT number'", "'SELECT number + 0'"),
     ("name text NOT NULL CHECK (name <> ''), made_at timestamptz", "made_at timestamptz DEFAULT now(), name text NOT NULL CHECK (name <> ''), other timestamptz"),
     (" CHECK (name <> '')", ""),
-    ("GENERATED ALWAYS AS IDENTITY PRIMARY KEY", "PRIMARY KEY"),
+    ("GENERATED ALWAYS AS IDENTITY PRIMARY KEY", "DEFAULT 1 PRIMARY KEY"),
+    ("COMMENT ON INDEX acemq.made_up_index IS 'an index';", ""),
+    ("COMMENT ON TRIGGER made_up ON acemq.made_up_table IS 'a trigger';", ""),
+    ("INSERT INTO acemq.made_up_table (name) VALUES ('a row');", ""),
+    ('one text COLLATE "C"', "one text"),
+    ('one text COLLATE "C", two integer', 'two integer, one text COLLATE "C"'),
     (" WHERE made_at IS NOT NULL", ""),
     ("AS SELECT id FROM acemq.made_up_table", "AS SELECT id FROM acemq.made_up_table WHERE true"),
     ("made_up integer NOT NULL DEFAULT 0", "made_up integer DEFAULT 0"),

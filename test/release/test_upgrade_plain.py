@@ -14,6 +14,7 @@ import psycopg2
 import pytest
 
 import managed
+from catalog import first_rows
 from checks import await_until
 from cluster import Cluster, Database, fetch
 from history import COMMITS, oldest_and_previous, plain_script, previous_in_gate
@@ -76,10 +77,10 @@ def fresh(own_cluster):
 
 @pytest.fixture(scope="module")
 def fresh_catalogs(own_cluster):
-    """With and without privileges."""
+    """With and without privileges, and the rows that the script adds."""
     with plain_database(own_cluster, "model", install=False) as db:
         as_role(db, OWNER, script())
-        return catalog(db), catalog(db, "--no-acl")
+        return catalog(db), catalog(db, "--no-acl"), first_rows(db)
 
 
 def released_script(release):
@@ -98,6 +99,7 @@ def test_the_catalog_is_that_of_a_fresh_install(shop, release, fresh_catalogs):
         as_role(in_place, OWNER, released_script(release))
         as_role(in_place, OWNER, f"ALTER DEFAULT PRIVILEGES GRANT ALL ON ROUTINES TO had_tester; {script()}")
         assert catalog(in_place) == fresh_catalogs[0]
+        assert first_rows(in_place) == fresh_catalogs[2]
     assert catalog(shop, "--no-acl") == fresh_catalogs[1]
 
 

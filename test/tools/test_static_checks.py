@@ -77,12 +77,16 @@ def test_layers_of_the_sql(tree):
     plant("common/outbox/hint.sql", "-- acemq.doctor() isn't\nSELECT 'See acemq.doctor().', acemq._require();\n")
     plant("plain/registry/twin.sql", "CREATE OR REPLACE FUNCTION acemq.avro_bundle() RETURNS void;\n")
     plant("common/stray.sql", "")
+    plant("upgrade/migrations/unnumbered.sql", "")
+    plant("tables/outbox/more.sql", "-- For a query.\nCREATE INDEX needed ON t (a);\nCREATE INDEX idle ON t (b);\n")
     said = complaints(tree, "dev/check-layers")
     assert "up.sql: outbox may not use consumer_pause of consumer" in said
     assert "up.sql: outbox may not use _open_deploy of deploy" in said
     assert "twin.sql: avro_bundle must have the same relative path as in sql/extension/registry/avro.sql" in said
     assert "stray.sql: no script has this file" in said
-    assert said.endswith(", 4 problems\n")
+    assert "unnumbered.sql: no script has this file" in said
+    assert "more.sql: a comment above idle must say which query needs it" in said
+    assert said.endswith(", 6 problems\n")
 
 
 def build_only(tree, calls):
