@@ -101,18 +101,64 @@ groups:
           description: >-
             Its messages wait in queue {{ $labels.queue }}. acemq.doctor() and column problem of acemq.consumers say why.
 
-      # A key that only waits for a retry or a postponement does not count.
+      # The gauges *_critical are 1 when acemq.checks calls the same finding critical.  A dead letter with nothing
+      # behind it raises only AcemqDeadLettersWaiting.
       - alert: AcemqKeysHeld
-        expr: acemq_held_keys > 0
+        expr: acemq_held_keys > 0 and acemq_held_keys_critical == 1
         for: 5m
         labels:
           severity: critical
         annotations:
           summary: "Dead letters hold {{ $value }} keys of consumer {{ $labels.consumer }} of {{ $labels.datname }}"
           description: >-
-            The later messages of those keys wait, and all others go on. acemq.doctor() and acemq.dead_letters give the
-            errors. Fix the cause and call acemq.consumer_resume(), or acemq.dead_letter_retry() for one key.
-            acemq.dead_letter_discard() lets a key go on without its message.
+            Later messages of those keys are waiting, or the consumer is halfway to its stop. acemq.dead_letter_groups
+            and acemq.dead_letters give the errors. Discard what must not take effect, fix the cause, and retry the
+            groups that it has caused. acemq.doctor() has the statement.
+
+      - alert: AcemqReleaseAwaited
+        expr: acemq_held_awaiting > 0 and acemq_held_awaiting_critical == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} messages wait for a release of consumer {{ $labels.consumer }} of {{ $labels.datname }}"
+          description: &ending_the_wait >-
+            The consumer defers their event, or has no schema for their version. acemq.doctor() says which. Deploy a
+            release that handles them, and they are delivered. An endpoint then needs acemq.consumer_resume().
+            They are in acemq.held_messages, and have not failed, so do not discard them.
+
+      - alert: AcemqKeysAwaitRelease
+        expr: acemq_held_awaiting > 0 and acemq_held_awaiting_critical == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            {{ $value }} messages wait for a release of consumer {{ $labels.consumer }} of {{ $labels.datname }}, and
+            hold up others or will soon stop it
+          description: *ending_the_wait
+
+      - alert: AcemqKeysPostponed
+        expr: acemq_held_postponed > 0 and acemq_held_postponed_critical == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Consumer {{ $labels.consumer }} of {{ $labels.datname }} keeps postponing {{ $value }} keys"
+          description: &ending_postponements >-
+            Later messages of those keys wait in acemq.held_messages. If the handler waits for one of them, it waits
+            for ever. acemq.doctor() names a message and the cures.
+
+      - alert: AcemqOnlyPostponing
+        expr: acemq_held_postponed > 0 and acemq_held_postponed_critical == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            Consumer {{ $labels.consumer }} of {{ $labels.datname }} keeps postponing {{ $value }} keys, and accepts
+            no message
+          description: *ending_postponements
 
       - alert: AcemqBacklogNotShrinking
         expr: >-
@@ -327,7 +373,7 @@ groups:
           acemq_doctor_failing{check=~"launcher|background worker slots|versions|not paused|span export"} == 1
           or acemq_doctor_failing{check=~"configuration file|setting names|privileges|permanent tables|background jobs"} == 1
           or acemq_doctor_failing{check=~"publication|prepared transactions|unfinished deploys|saga functions"} == 1
-          or acemq_doctor_failing{check=~"published views|JSON schemas|stranded messages|postponed keys"} == 1
+          or acemq_doctor_failing{check=~"published views|JSON schemas|stranded messages"} == 1
         for: 1h
         labels:
           severity: warning

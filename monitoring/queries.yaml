@@ -455,6 +455,11 @@ acemq_held:
   query: >-
     SELECT pg_catalog.current_database() AS datname, labels->>'consumer' AS consumer, labels->>'queue' AS queue,
     coalesce(sum(value) FILTER (WHERE name = 'acemq.held.keys'), 0) AS keys,
+    coalesce(sum(value) FILTER (WHERE name = 'acemq.held.keys.critical'), 0) AS keys_critical,
+    coalesce(sum(value) FILTER (WHERE name = 'acemq.held.awaiting'), 0) AS awaiting,
+    coalesce(sum(value) FILTER (WHERE name = 'acemq.held.awaiting.critical'), 0) AS awaiting_critical,
+    coalesce(sum(value) FILTER (WHERE name = 'acemq.held.postponed'), 0) AS postponed,
+    coalesce(sum(value) FILTER (WHERE name = 'acemq.held.postponed.critical'), 0) AS postponed_critical,
     coalesce(sum(value) FILTER (WHERE name = 'acemq.held.messages'), 0) AS messages,
     coalesce(sum(value) FILTER (WHERE name = 'acemq.held.oldest.age'), 0) AS oldest_age
     FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'held', true)) IS NOT NULL
@@ -464,8 +469,13 @@ acemq_held:
     - consumer: {usage: LABEL, description: "Consumer"}
     - queue: {usage: LABEL, description: "Queue"}
     - keys: {usage: GAUGE, description: "Ordering keys that a dead letter holds"}
+    - keys_critical: {usage: GAUGE, description: "1: messages wait behind one of those, or the consumer is halfway to its stop"}
+    - awaiting: {usage: GAUGE, description: "Messages that wait for a release of the consumer"}
+    - awaiting_critical: {usage: GAUGE, description: "1: messages wait behind one of those, or the consumer is halfway to its stop"}
+    - postponed: {usage: GAUGE, description: "Ordering keys with messages behind one that has been postponed for five minutes"}
+    - postponed_critical: {usage: GAUGE, description: "1: the consumer has accepted nothing while ten of those have waited"}
     - messages: {usage: GAUGE, description: "Rows in acemq.held_messages"}
-    - oldest_age: {usage: GAUGE, description: "Seconds for which the oldest of those has waited"}
+    - oldest_age: {usage: GAUGE, description: "Seconds for which the oldest of those with an ordering key has waited"}
 
 acemq_dead:
   query: >-

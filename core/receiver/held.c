@@ -36,12 +36,11 @@
 #define UNKNOWN_LANE BACKLOG_UNKNOWN_KEY
 #define KEYLESS_LANE UINT64CONST(1) /* for rows that have no key since ordered_by has changed */
 
-/* So many dead letters suggest a bad release, which would otherwise move the whole queue into the table. */
+/*
+ * So many dead letters suggest a bad release, which would otherwise move the whole queue into the table.
+ * Messages that wait for a release count too.  As acemq._most_held_keys().
+ */
 #define MAX_DEAD_LETTERS 10000
-#define STOP_ADVICE                                                                                                    \
-	"fix the cause and call acemq.consumer_resume(); those whose work an endpoint may have done first need "           \
-	"acemq.dead_letter_retry() or acemq.dead_letter_discard()"
-#define STOP_PROBLEM "dead letters hold " CppAsString2(MAX_DEAD_LETTERS) " keys; " STOP_ADVICE
 
 /*
  * Finds the rows of a commit whose answer was lost, and the keys whose dead letter was deleted by
@@ -928,8 +927,7 @@ write_stop(void *arg)
 {
 	const ConsumerSpec *definition = ((const Held *) arg)->definition;
 
-	stop_store_add(&definition->id, definition->generation,
-	               "{\"cause\": \"held_keys\", \"problem\": \"" STOP_PROBLEM "\"}");
+	stop_store_add(&definition->id, definition->generation, "{\"cause\": \"held_keys\"}");
 }
 
 HeldState

@@ -31,6 +31,7 @@ AS $$
         '_correction_refusal(acemq.consumer, acemq.message, jsonb)',
         '_dead_letter_add(uuid, text, acemq.message, text, text, text, bytea, bytea, text)',
         '_dead_letter_corrected(name, acemq.dead_letter, jsonb)',
+        '_dead_rows_hint(text, text, boolean, boolean)',
         '_declaration_requests(boolean, text[])',
         '_declare_binding(text, text, text, jsonb, boolean)',
         '_deploy_warning(text, text)',
@@ -42,8 +43,10 @@ AS $$
         '_has_awaited_version(text, text)',
         '_held_adopt(acemq.consumer)',
         '_held_forget_stale_lanes(uuid, integer)',
+        '_held_keys_hint(text, boolean, boolean)',
         '_inherit(text, acemq.former_consumer, boolean)',
         '_is_first_payload(acemq.dead_letter, jsonb)',
+        '_is_spent(text, text, bytea)',
         '_json_applies_to(text)',
         '_json_assertion_test(jsonb, text, integer)',
         '_json_breach(acemq._json_task, text, jsonb)',
@@ -78,6 +81,7 @@ AS $$
         '_relay_drops(text)',
         '_relay_report(text, bigint[], bigint[], text[], text[])',
         '_restore_backup_access()',
+        '_resume_held_keys(acemq.consumer)',
         '_routes_through(jsonb, text[], text[])',
         '_row_breach(name, acemq.dead_letter, jsonb)',
         '_saga_advance(acemq.saga_run, jsonb, text)',
@@ -134,7 +138,8 @@ AS $$
         '_topology_definitions()',
         '_update_guards(text, jsonb)',
         '_version_before_break(text, text)',
-        '_warn_of_order(text)'
+        '_warn_of_order(text)',
+        '_with_release_hint(text, text)'
     ]), to_regclass('acemq.settings') IS NULL
     UNION ALL
     -- Only the plain install had these.

@@ -120,7 +120,7 @@ def one_key(stage, database, count):
                      ('{"ordered_by": "routing_key"}',))
         await_count(database, last_id, before + count + 1, timeout=600 + count / 200)
         appended = seconds()
-        database.sql("SELECT acemq.consumer_resume('bench')")
+        database.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters")
         await_count(database, "SELECT last_value FROM effects_id_seq", count + 1, timeout=600 + count / 200)
         released = seconds()
         database.sql("SELECT acemq.consumer_drop('bench')")

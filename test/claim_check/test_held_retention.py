@@ -4,7 +4,7 @@ import pytest
 
 from checks import await_until
 from consuming import WAIT, call
-from held_orders import await_handled, await_held, fix, send, start
+from held_orders import await_handled, await_held, fix, retry_all, send, start
 
 pytestmark = pytest.mark.both_installs
 
@@ -44,5 +44,5 @@ def test_what_a_held_key_needs_outlasts_every_retention(db):
     assert db.sql("SELECT message_id FROM acemq.idempotency") == [("other:2a",)]
 
     fix(db)
-    call(db, "consumer_resume", "q")
+    retry_all(db)
     await_handled(db, "1a 1b 2a")

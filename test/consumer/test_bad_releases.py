@@ -11,7 +11,7 @@ import pytest
 
 from checks import await_until
 from consuming import WAIT, await_consumer, call, consumer, publish_all
-from doctor import await_clean_doctor, findings
+from doctor import await_clean_doctor, findings, statements
 from managed import Relay
 from receiving import eventually
 
@@ -85,7 +85,7 @@ def follow_hints(db):
     for check, hint in db.sql('SELECT "check", hint FROM acemq.doctor() WHERE NOT ok'):
         if check == "consumers" and "acemq.consumer_resume()" in hint:
             call(db, "consumer_resume", "q")
-        for statement in re.findall(r"run (SELECT [^;]+);", hint):
+        for statement in statements(db, check):
             db.sql(statement)
 
 

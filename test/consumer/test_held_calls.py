@@ -1,11 +1,11 @@
-"""What dead_letter_retry, dead_letter_discard, consumer_resume and consumer_skip do to held keys."""
+"""What dead_letter_retry, dead_letter_discard and consumer_skip do to held keys."""
 
 import pytest
 
 from cluster import fetch
 from consuming import await_consumer, call, effects, publish
 from failures import error_of
-from held_orders import CODE, await_handled, await_held, fix, row_id, send, start
+from held_orders import CODE, await_handled, await_held, fix, retry_all, row_id, send, start
 
 pytestmark = pytest.mark.both_installs
 
@@ -31,28 +31,26 @@ def test_each_call_lets_its_keys_go_on_in_order(db):
     assert not call(db, "dead_letter_retry", place) and not call(db, "dead_letter_discard", place)
 
     fix(db)
-    call(db, "consumer_resume", "q")
+    retry_all(db)
     await_handled(db, "1a 1b 1c 2b 3a 4a 4b 5b 5c 6a")
     await_held(db, "", "")
     assert {effect["attempt"] for effect in effects(db)} == {1}
     await_consumer(db, state="consuming", problem=None)
 
 
-def test_a_copy_of_a_discarded_message_is_dropped_and_another_body_can_be_retried(db):
+def test_another_body_under_the_id_of_a_discarded_message_holds_its_key_until_a_retry(db):
     start(db, "1a")
     send(db, "1a 1b")
     await_held(db, "1a", "1b")
     db.sql("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")
     await_handled(db, "1b")
     fix(db)
-    send(db, "1a 1c")
-    await_handled(db, "1b 1c")
-
     publish(db, {"order": 1, "total": 5}, message_id="1a")
-    await_held(db, "1a", "")
+    send(db, "1c")
+    await_held(db, "1a", "1c")
     assert "was discarded" in db.value("SELECT error FROM acemq.dead_letters")
     db.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters")
-    await_handled(db, "1b 1c 1a")
+    await_handled(db, "1b 1a 1c")
 
 
 @pytest.mark.long_only

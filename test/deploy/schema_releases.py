@@ -133,8 +133,9 @@ class Releases:
     def places(self):
         """Where each message is that has arrived."""
         return dict(self.books.sql("""
-            SELECT message_id::integer, 'held' FROM acemq.held_messages UNION ALL
-            SELECT message_id::integer, CASE WHEN awaits_release THEN 'waiting' ELSE error END FROM acemq.dead_letters
+            SELECT message_id::integer, CASE WHEN awaits_release THEN 'waiting' ELSE 'held' END
+            FROM acemq.held_messages
+            UNION ALL SELECT message_id::integer, error FROM acemq.dead_letters
             UNION ALL SELECT number, 'booked' FROM booked"""))
 
     def settle(self):

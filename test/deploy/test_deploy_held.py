@@ -5,7 +5,7 @@ import pytest
 from consuming import await_consumer, call
 from deploying import LENIENT, STRICT, await_moved, deploy, script, service, warnings_of
 from doctor import await_clean_doctor, findings
-from held_orders import ORDERED, ROWS, await_handled, await_held, create_handler, fix, send
+from held_orders import ORDERED, ROWS, await_handled, await_held, create_handler, fix, retry_all, send
 
 pytestmark = pytest.mark.both_installs
 
@@ -39,7 +39,7 @@ def test_moves_renames_and_their_rollbacks_are_quiet(db):
         await_held(db, "1a", waiting)
         assert owners(db) == [(name,)] and "stranded messages" not in findings(db)
     fix(db)
-    call(db, "consumer_resume", "billing")
+    retry_all(db)
     await_handled(db, f"1a {waiting}")
 
 
@@ -56,7 +56,7 @@ def test_a_removed_consumer_leaves_its_messages_to_the_next_one_of_its_queue(db,
     await_held(db, "1a", "1b 1c")
     assert "stranded messages" not in findings(db)
     fix(db)
-    call(db, "consumer_resume", successor)
+    retry_all(db)
     await_handled(db, "1a 1b 1c")
     await_clean_doctor(db)
 
@@ -89,7 +89,7 @@ def test_a_split_and_a_merge_warn_as_without_held_keys_and_lose_nothing(db):
     await_held(db, "1a 2a", "1b 2b 1c 2c")
     assert owners(db) == [("billing",)]
     fix(db)
-    call(db, "consumer_resume", "billing")
+    retry_all(db)
     await_handled(db, "1a 1b 1c 2a 2b 2c")
 
 
@@ -101,7 +101,7 @@ def test_a_rollback_to_a_definition_without_hold_still_handles_them(db, options)
     await_consumer(db, "billing", state="consuming")
     await_held(db, "1a", "1b")
     fix(db)
-    call(db, "consumer_resume", "billing")
+    retry_all(db)
     await_handled(db, "1a 1b")
     await_held(db, "", "")
 

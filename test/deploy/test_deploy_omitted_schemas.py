@@ -34,8 +34,8 @@ def test_accepting_the_warning_gives_the_handler_no_message_of_the_subject(lenie
     deploy(shop, *schemas(*VERSIONS), *receiver())
     rows = deploy(shop, *receiver())
     assert schema_changes(rows) == [("removed", "paid")] and "wait" in rows[0][3]
-    assert outcomes(shop, 1, 3, 4) == ["rejected"] * 3
-    assert shop.value("SELECT min(error) FROM acemq.dead_letters").startswith(UNKNOWN + "1, since the deploy no longer")
+    assert outcomes(shop, 1, 3, 4) == ["postponed"] * 3
+    assert shop.value("SELECT min(error) FROM acemq.held_messages").startswith(UNKNOWN + "1, since the deploy no longer")
     assert shop.sql("SET LOCAL acemq.deploy_strict = on;" + script(*receiver())) == []
 
     # The old release sends what it did before, and the new one's last instances still mark their euros.
@@ -65,16 +65,16 @@ def test_in_a_deploy_the_end_of_the_check_is_only_for_that_deploy(lenient, shop)
     deploy(shop, *schemas(CENTS), *receiver())
     deploy(shop, *receiver())
     deploy(shop, STOP_CHECK, name="sender")
-    assert outcomes(shop, 1) == ["rejected"]
-    assert outcomes(shop, 1, 3, name="audit") == ["acked", "rejected"]
+    assert outcomes(shop, 1) == ["postponed"]
+    assert outcomes(shop, 1, 3, name="audit") == ["acked", "postponed"]
 
     assert call(shop, "schema_stop_check", "paid") is True
     assert set(outcomes(shop, 1)) == {"acked"} and error_of(add, shop, 1, "{}").pgcode == "22023"
-    assert outcomes(shop, 3, name="audit") == ["rejected"]
+    assert outcomes(shop, 3, name="audit") == ["postponed"]
 
 
 @pytest.mark.long_only
-@pytest.mark.parametrize("migrated, expected", [(1, ["acked", "rejected"]), (3, ["acked", "acked"])])
+@pytest.mark.parametrize("migrated, expected", [(1, ["acked", "postponed"]), (3, ["acked", "acked"])])
 def test_a_rollback_keeps_the_versions_and_the_check_of_a_migration(shop, migrated, expected):
     for statement in schemas(*VERSIONS[:migrated]):
         shop.sql("SELECT acemq." + statement)
@@ -115,7 +115,7 @@ def test_the_deploy_fails_if_a_consumer_may_get_the_subject(shop):
 def test_a_wrong_guess_gives_the_handler_nothing_and_the_question_returns_with_the_binding(shop):
     deploy(shop, *schemas(CENTS), *NEW_EVENT, *receiver())
     deploy(shop, *schemas(CENTS), *receiver())
-    assert outcomes(shop, 1, key="paid", type="paid.v2") == ["rejected"]
+    assert outcomes(shop, 1, key="paid", type="paid.v2") == ["postponed"]
 
     bound = [*schemas(CENTS), *receiver(keys=BOTH_KEYS)]
     deploy_pasted(shop, ROLLBACK, *bound)
@@ -127,7 +127,7 @@ def test_a_renamed_consumer_or_deploy_and_a_file_that_was_cut_short_change_nothi
     shop.sql(without_end(script(*NEW_EVENT, *receiver(keys=BOTH_KEYS))))
     for name, consumer in ("shop", "billing"), ("shop", "invoices"), ("store", "invoices"):
         deploy(shop, *service("billing", consumer, BOTH_KEYS, idempotency_scope="billing"), name=name)
-        assert outcomes(shop, 1, key="paid.v2", name=consumer) == ["rejected"]
+        assert outcomes(shop, 1, key="paid.v2", name=consumer) == ["postponed"]
 
 
 @pytest.mark.long_only
@@ -139,7 +139,7 @@ def test_the_export_rolls_back_as_the_original_does(new_db):
     exported = call(shop, "definitions")
     copy.sql(exported)
     assert call(copy, "definitions") == exported
-    assert outcomes(copy, 1, 3) == ["acked", "rejected"]
+    assert outcomes(copy, 1, 3) == ["acked", "postponed"]
     assert lines_for(copy, MEANT, *schemas(CENTS), *receiver(), unbind("billing", "paid.v2")) == [
         "schema_stop_check('paid.v2')"]
 
@@ -155,17 +155,17 @@ def test_a_dropped_version_must_fit_the_next_one_of_the_file(shop):
 
     for name in "shop", "renamed":
         deploy(shop, *current[1:], name=name)
-        assert outcomes(shop, 1, 2) == ["rejected", "rejected"]
+        assert outcomes(shop, 1, 2) == ["postponed", "postponed"]
         assert outcomes(shop, 3, 4, payload='{"cents": 1}') == ["acked", "acked"]
     assert outcomes(shop, 1, name="audit") == ["acked"]
-    assert shop.value("SELECT min(error) FROM acemq.dead_letters").startswith(UNKNOWN + "1, so version 4 was tried: ")
+    assert shop.value("SELECT min(error) FROM acemq.held_messages").startswith(UNKNOWN + "1, so version 4 was tried: ")
 
 
 def test_so_must_one_that_only_another_deploy_has_but_not_that_of_a_migration(shop):
     shop.sql("SELECT acemq." + schemas(CENTS)[0])
     deploy(shop, *schemas(WITH_NOTE, first=2), name="sender")
     deploy(shop, *schemas(RENAMED, first=3), *receiver())
-    assert outcomes(shop, 1, 2) == ["acked", "rejected"]
+    assert outcomes(shop, 1, 2) == ["acked", "postponed"]
 
 
 def test_schema_validate_checks_a_skipped_version_against_the_next_one(shop):
@@ -203,4 +203,4 @@ def test_a_file_of_the_same_version_withdraws_no_schema(shop):
 
     shop.sql(versioned(2, *old))
     add(shop, 1, "{}", "paid.v2")
-    assert outcomes(shop, 3) == ["rejected"]
+    assert outcomes(shop, 3) == ["postponed"]

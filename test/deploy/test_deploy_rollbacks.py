@@ -61,9 +61,7 @@ class Trade:
 
     def state(self):
         return (sorted(f"{name} {handler}" for name, handler in self.receiver.sql("SELECT name, handler FROM booked")),
-                sorted(name for (name,) in self.receiver.sql(
-                    "SELECT message_id FROM acemq.dead_letters WHERE awaits_release"
-                    " UNION ALL SELECT message_id FROM acemq.held_messages")))
+                sorted(name for (name,) in self.receiver.sql("SELECT message_id FROM acemq.held_messages")))
 
     def expect(self, old="", new="", waiting=""):
         """Each handler has got these messages, once."""

@@ -8,7 +8,7 @@ import pytest
 
 from checks import await_until
 from cluster import fetch
-from consuming import await_consumer, await_effects, await_lock_wait, call, handler, publish
+from consuming import await_awaiting, await_consumer, await_effects, await_lock_wait, call, handler, publish
 from deploying import MEANT, ROLLBACK, changes, deploy, deploy_pasted, script, without_end
 from failures import error_of
 from schema_releases import (CENTS, EUROS, UNKNOWN, VERSIONS, WITH_NOTE, Releases, add, history_of, level, outcomes,
@@ -35,8 +35,7 @@ def test_a_receiver_that_is_rolled_back_no_longer_takes_the_newer_version(db):
         send(version)
     assert [row["version"] for row in await_effects(db, 3)] == [3, 2, 1]
     add(db, 3)  # as a sender's instance that is still running
-    await_consumer(db, "billing", rejected=2)
-    assert all(error.startswith(UNKNOWN + "3") for (error,) in db.sql("SELECT error FROM acemq.dead_letters"))
+    assert all(error.startswith(UNKNOWN + "3") for error in await_awaiting(db, 2))
     assert db.sql("TABLE acemq.schema_registry") == stored
 
     assert deploy(db, *schemas(*VERSIONS), *receiver()) == []
@@ -51,7 +50,7 @@ def test_a_consumer_knows_what_its_own_deploy_names_and_what_none_has_named(new_
     deploy(db, *schemas(*VERSIONS), name="sender")
     db.sql("SELECT acemq." + schemas(EUROS | {"title": "from a migration"}, first=4)[0])
     deploy(db, *receiver("audit", handler=handler(db, name="audit")), name="audit")
-    assert outcomes(db, 1, 2, 3, 4) == ["acked", "acked", "rejected", "acked"]
+    assert outcomes(db, 1, 2, 3, 4) == ["acked", "acked", "postponed", "acked"]
     assert outcomes(db, 1, 2, 3, 4, name="audit") == ["acked"] * 4
 
 
@@ -61,7 +60,7 @@ def test_at_full_a_rolled_back_receiver_takes_only_what_it_can_read(new_db):
     deploy(db, level("backward"), *schemas(*VERSIONS), *receiver())
     (row,) = deploy(db, level("full"), *schemas(CENTS), *receiver())
     assert row[:3] == ("changed", "schema", "paid")
-    assert outcomes(db, 1, 2, 3) == ["acked", "acked", "rejected"]
+    assert outcomes(db, 1, 2, 3) == ["acked", "acked", "postponed"]
 
 
 @pytest.mark.long_only
@@ -90,7 +89,7 @@ def test_a_file_that_was_cut_short_removes_no_schema(new_db, lenient):
     db.sql(without_end(script(*schemas(*VERSIONS), *receiver())))
     assert outcomes(db, 3) == ["acked"]
     deploy(db, *schemas(CENTS), *receiver())
-    assert outcomes(db, 3) == ["rejected"]
+    assert outcomes(db, 3) == ["postponed"]
 
 
 @pytest.mark.long_only
@@ -100,7 +99,7 @@ def test_the_export_names_the_schemas_of_each_deploy(new_db):
     deploy(db, *schemas(CENTS), *receiver())
     for target in db, copy:
         target.sql(db.value("SELECT acemq.definitions()"))
-        assert outcomes(target, 1, 3) == ["acked", "rejected"]
+        assert outcomes(target, 1, 3) == ["acked", "postponed"]
 
 
 def test_a_renamed_deploy_keeps_no_subject_checked(new_db):
@@ -129,9 +128,9 @@ def test_a_drain_goes_on_after_the_deploy_that_names_the_version(new_db):
     ordered = receiver(ordered_by="payload:amount")
     deploy(db, *schemas(*VERSIONS), name="sender")
     deploy(db, *schemas(CENTS), *ordered)
-    assert outcomes(db, 3, 1) == ["rejected"]
-    assert db.sql("SELECT ordering_key, version FROM acemq.held_messages") == [("50", 1)]
-    assert db.sql("SELECT ordering_key, awaits_release FROM acemq.dead_letters") == [("50", True)]
+    assert outcomes(db, 3, 1) == ["postponed"]
+    assert db.sql("SELECT ordering_key, version, awaits_release FROM acemq.held_messages ORDER BY id") == [
+        ("50", 3, True), ("50", 1, False)]
     deploy(db, *schemas(CENTS, WITH_NOTE), *ordered)
     assert outcomes(db) == []
     deploy(db, *schemas(*VERSIONS), *ordered)
@@ -199,7 +198,8 @@ def test_at_full_an_optional_field_passes_in_any_order_and_euros_wait(db, shop):
 
     releases.release_sender(3)
     releases.send(2)
-    assert releases.settle() == 2 and db.value("SELECT error FROM acemq.dead_letters").startswith(UNKNOWN + "3")
+    assert releases.settle() == 2
+    assert db.value("SELECT min(error) FROM acemq.held_messages").startswith(UNKNOWN + "3")
     releases.release_receiver(3)
     releases.check_all_are_booked()
 

@@ -91,7 +91,7 @@ def test_a_release_is_rolled_back_and_goes_out_again(db, shell):
     deploy(db, release)
     skipped = shell(CHECK, release)
     assert skipped.returncode == 1 and "version 2, but the database has 3" in skipped.stderr
-    assert db.sql("SELECT awaits_release FROM acemq.dead_letters") == [(True,)]
+    assert db.sql("SELECT awaits_release FROM acemq.held_messages") == [(True,)]
 
     assert shell(CHECK, again).returncode == 1
     deploy(db, again)

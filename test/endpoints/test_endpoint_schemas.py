@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from consuming import await_consumer, call, publish
+from consuming import await_awaiting, await_consumer, call, publish
 from doctor import hint
 from endpoint_app import ROLE, define
 
@@ -16,8 +16,7 @@ def test_an_endpoint_waits_at_a_version_that_it_cannot_read(db, app, relay):
     db.sql("""SELECT acemq.schema_set_compatibility('paid', 'full'),
                      acemq.schema_register_as('paid', 1, 'json-schema', '{"required": ["order"]}')""")
     publish(db, {"order": 7}, message_id="m0", type="paid", headers={"x-acemq-version": 3, "acemq-oldest-reader": 3})
-    await_consumer(db, rejected=1)
-    assert db.value("SELECT error FROM acemq.dead_letters").endswith("only version 3 or later can read it")
+    assert await_awaiting(db, 1)[0].endswith("only version 3 or later can read it")
 
     publish(db, {"order": 7}, message_id="m1", type="paid", headers={"acemq-is-reply": "true"})
     call(db, "schema_register_as", "paid", 3, "json-schema", '{"required": ["order"], "title": "euros"}')
@@ -60,14 +59,16 @@ def test_an_endpoint_gets_nothing_that_only_another_release_could_read(db, app, 
     for key, version, field in [("paid", 1, "cents"), ("paid", 2, "euros"), ("refunded", 1, "cents"),
                                 ("refunded", 2, "euros"), ("paid.v2", 1, "euros")]:
         publish(db, {field: 1}, key, "e", message_id=f"{key} {version}", headers={"x-acemq-version": version})
-    await_consumer(db, acked=1, rejected=4)
+    await_consumer(db, acked=1, rejected=0)
+    await_awaiting(db, 4)
     assert [message["id"] for message in app.accepted] == ["refunded 2"]
-    assert hint(db, "dead letters").endswith("have gone, run SELECT acemq.consumer_resume('q');")
+    assert hint(db, "awaited releases").endswith("have gone, run SELECT acemq.consumer_resume('q');")
 
     release(keys, ("paid", 1, cents), ("paid", 2, euros), ("refunded", 1, cents), ("refunded", 2, euros),
             ("paid.v2", 1, euros))
     db.sql("SELECT acemq._poll_waiting()")
-    assert db.value("SELECT count(*) FROM acemq.dead_letters WHERE awaits_release") == 4
+    assert db.value("SELECT count(*) FROM acemq.held_messages WHERE awaits_release") == 4
+    assert db.sql("SELECT retries, released FROM acemq._resume_effects('q')") == [(0, 4)]
     call(db, "consumer_resume", "q")
     await_consumer(db, acked=5)
 
@@ -78,6 +79,6 @@ def test_a_newer_version_with_its_idempotency_key_elsewhere_waits(db, app, relay
     call(db, "schema_register_as", "paid", 1, "json-schema", '{"type": "object"}')
     for version in 1, 2:
         publish(db, {"number": 1}, type="paid", headers={"x-acemq-version": version})
-    await_consumer(db, rejected=2)
-    assert db.sql("SELECT version, cause, awaits_release FROM acemq.dead_letters ORDER BY 1") == [
-        (1, "unusable", False), (2, "unknown_version", True)]
+    await_consumer(db, rejected=1)
+    assert "version 2" in await_awaiting(db, 1)[0]
+    assert db.sql("SELECT version, cause FROM acemq.dead_letters") == [(1, "unusable")]

@@ -57,6 +57,6 @@ def test_a_refund_waits_through_the_rollback(db):
 
     db.sql(text("definitions_rollback.sql"))
     db.sql("""SELECT acemq.outbox_add('shop', 'order.refunded', '{"id": 1}')""")
-    await_until(lambda: db.sql("SELECT awaits_release FROM acemq.dead_letters") == [(True,)], 60)
+    await_until(lambda: db.sql("SELECT awaits_release FROM acemq.held_messages") == [(True,)], 60)
     db.sql(text("definitions_v3.sql"))
     await_until(lambda: db.sql("TABLE credit_notes") == [(1,)], 60)

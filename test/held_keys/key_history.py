@@ -80,7 +80,12 @@ class History:
     # -- the operator -------------------------------------------------------
 
     def dead_letters(self):
-        return self.site.sql("SELECT id, message_id, consumer FROM acemq.dead_letters ORDER BY id")
+        """Without the copies of discarded messages, which need nobody."""
+        return self.site.sql("SELECT id, message_id, consumer FROM acemq.dead_letters WHERE cause <> 'discarded'"
+                             " ORDER BY id")
+
+    def copies(self):
+        return self.site.sql("SELECT message_id, id, ordering_key FROM acemq.dead_letters WHERE cause = 'discarded'")
 
     def call(self, function, *arguments):
         placeholders = ", ".join(["%s"] * len(arguments))
@@ -88,21 +93,15 @@ class History:
 
     def operate(self):
         """Cure some dead letters, retry some in vain, and discard a message that waits behind others."""
-        to_resume = set()
-        for row, message_id, consumer in self.dead_letters():
+        for row, message_id, _ in self.dead_letters():
             assert message_id in self.model.bad, f"{message_id} needs a person without being bad: {self.report()}"
-            action = self.generator.choice(["cure", "cure", "resume", "retry", "thin out", "leave"])
-            if action == "resume" and self.model.payloads[message_id]["plan"] == "bug":
-                self.fix(message_id)
-                to_resume.add(consumer)
-            elif action in ("cure", "resume"):
+            action = self.generator.choice(["cure", "cure", "cure", "retry", "thin out", "leave"])
+            if action == "cure":
                 self.cure(row, message_id)
             elif action == "retry":
                 self.call("dead_letter_retry", row)
             elif action == "thin out":
                 self.discard_one_behind(message_id)
-        for consumer in to_resume:
-            self.call("consumer_resume", consumer)
 
     def fix(self, message_id):
         self.site.sql("INSERT INTO fixed VALUES (%s)", (message_id,))
@@ -136,6 +135,32 @@ class History:
         self.send_burst()
         self.operate()
         self.call("consumer_resume", self.name)
+
+    def pause_over_a_fix(self):
+        """The dead letters could succeed now, but nobody has retried them."""
+        self.rest()
+        bugs = [message_id for _, message_id, _ in self.dead_letters()]
+        self.site.sql("INSERT INTO fixed SELECT unnest(%s::text[])", (bugs,))
+        self.call("consumer_pause", self.name)
+        self.call("consumer_resume", self.name)
+        self.send_burst()
+        self.rest()
+        self.site.sql("DELETE FROM fixed WHERE id = ANY (%s)", (bugs,))
+
+    def discard_and_send_again(self):
+        """Each copy becomes a dead letter that holds no key.  One retry handles it."""
+        self.finish()
+        ids = [self.new_message(key, "hopeless") for key in self.generator.sample(range(self.keys), 2)]
+        self.publish(ids)
+        self.finish()
+        self.publish(ids)
+        self.rest()
+        copies = await_until(lambda: len(found := self.copies()) >= len(ids) and found, self.wait, self.report)
+        assert sorted((message_id, key) for message_id, _, key in copies) == [(name, None) for name in sorted(ids)]
+        message_id, row, _ = self.generator.choice(copies)
+        self.model.revive(message_id)
+        self.call("dead_letter_retry", row)
+        self.rest()
 
     # -- deploys and faults -------------------------------------------------
 
@@ -213,7 +238,8 @@ class History:
         self.model.check(effects)
         done = {message_id for message_id, _ in effects}
         # The original of a corrected message may come again before the correction has run, and then waits too.
-        return done, set(holders), set(waiting) - (done & self.model.corrected)
+        # So does the copy of a discarded message, while its key is held.
+        return done, set(holders), set(waiting) - (done & self.model.corrected) - self.model.discarded
 
     def is_drained(self):
         return self.site.sql("SELECT bool_and(moving_from IS NULL AND in_flight = 0) FROM acemq.consumers")[0][0]
@@ -228,7 +254,13 @@ class History:
             for row, message_id, _ in self.dead_letters():
                 self.cure(row, message_id)
         self.rest()
-        await_until(lambda: not self.site.sql("SELECT 1 FROM acemq.dead_letter"), self.wait, self.report)
+        await_until(self.has_no_rows, self.wait, self.report)
+
+    def has_no_rows(self):
+        for message_id, row, _ in self.copies():
+            assert message_id in self.model.discarded | self.model.revived
+            self.call("dead_letter_discard", row)
+        return not self.site.sql("SELECT 1 FROM acemq.dead_letter")
 
     def report(self):
         differences = {name: {"missing": sorted(expected - found), "extra": sorted(found - expected)}

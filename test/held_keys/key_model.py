@@ -23,6 +23,8 @@ class Model:
         self.queues = collections.defaultdict(list)  # by key: the ids that must take effect, in order
         self.bad = set()  # the ids that cannot succeed yet
         self.corrected = set()
+        self.discarded = set()
+        self.revived = set()  # discarded, sent again and retried, so they take effect outside their key's order
 
     def send(self, message_id, payload):
         self.payloads[message_id] = payload
@@ -39,11 +41,16 @@ class Model:
 
     def discard(self, message_id):
         self.fix(message_id)
+        self.discarded.add(message_id)
         self.queues[self.payloads[message_id]["key"]].remove(message_id)
+
+    def revive(self, message_id):
+        self.discarded.remove(message_id)
+        self.revived.add(message_id)
 
     def at_rest(self):
         """The ids that have taken effect, that hold a key, and that wait, once only a person can do more."""
-        done, holders, waiting = set(), set(), set()
+        done, holders, waiting = set(self.revived), set(), set()
         for ids in self.queues.values():
             place = next((place for place, message_id in enumerate(ids) if message_id in self.bad), len(ids))
             done.update(ids[:place])
@@ -54,7 +61,11 @@ class Model:
     def check(self, effects):
         """At any time, the effects of each key are the start of its queue.  They are (id, is corrected) pairs."""
         handled = collections.defaultdict(list)
+        revived = [message_id for message_id, _ in effects if message_id in self.revived]
+        assert len(revived) == len(set(revived)), f"one was handled twice: {revived}"
         for message_id, is_corrected in effects:
+            if message_id in self.revived:
+                continue
             key = self.payloads[message_id]["key"]
             earlier, expected = handled[key], self.queues[key]
             if self.may_repeat and message_id in earlier:

@@ -54,7 +54,7 @@ def test_a_discard_marks_the_new_key_before_the_consumer_has_run(db, change):
     call(db, "consumer_resume", name)
     send(db, "1a 1c")
     await_handled(db, "1b 1c")
-    await_held(db, "", "")
+    await_held(db, "1a", "")
 
 
 @pytest.mark.long_only

@@ -44,7 +44,7 @@ def await_rows(db, count):
 
 
 def cure(db, name="q"):
-    db.sql("DELETE FROM bad")
+    db.sql("DELETE FROM bad; SELECT count(acemq.dead_letter_retry(id)) FROM acemq.dead_letters")
     call(db, "consumer_resume", name)
 
 
@@ -125,7 +125,7 @@ def test_duplicates_are_dropped_when_they_are_appended(db):
 
 
 @pytest.mark.long_only
-def test_a_copy_of_a_discarded_message_is_dropped_and_another_body_is_not(db):
+def test_a_copy_of_a_discarded_message_holds_no_key_and_another_body_does(db):
     start(db, [0])
     send(db, "aa")
     await_rows(db, 2)
@@ -135,7 +135,8 @@ def test_a_copy_of_a_discarded_message_is_dropped_and_another_body_is_not(db):
     await_end(db, [1, 2])
     publish(db, {"n": 3, "key": "a"}, message_id="m0")
     await_rows(db, 1)
-    assert "idempotency key was discarded" in db.value("SELECT error FROM acemq.dead_letters")
+    assert db.sql("SELECT cause, ordering_key FROM acemq.dead_letters ORDER BY id") == [
+        ("discarded", None), ("discarded", "a")]
 
 
 @pytest.mark.long_only
@@ -265,7 +266,7 @@ def test_it_stops_when_dead_letters_hold_ten_thousand_keys(db):
     await_numbers(db, 1)
     assert consumer(db)["state"] == "consuming"
     send(db, "c", 2)
-    assert "dead letters hold 10000 keys" in await_consumer(db, state="stopped")["problem"]
+    assert "10000 dead letters hold a key each" in await_consumer(db, state="stopped")["problem"]
     send(db, "cd", 3)
     cure(db)
     await_rows(db, 0)
@@ -273,17 +274,23 @@ def test_it_stops_when_dead_letters_hold_ten_thousand_keys(db):
 
 
 @pytest.mark.long_only
-def test_the_stop_names_the_calls_for_dead_letters_that_a_resume_leaves_alone(db):
+def test_that_stop_returns_until_fewer_keys_are_held(db):
+    def discard_one():
+        db.sql("SELECT acemq.dead_letter_discard(max(id)) FROM acemq.dead_letter")
+
     start(db, [0])
     send(db, "a")
     await_rows(db, 1)
-    add_rows_like_the_first(db, 9999)
-    problem = await_consumer(db, state="stopped")["problem"]
-    assert "acemq.dead_letter_retry()" in problem and "acemq.dead_letter_discard()" in problem
+    add_rows_like_the_first(db, 10_000)
+    assert "retry or discard" in await_consumer(db, state="stopped")["problem"]
     send(db, "b", 1)
-    db.sql("SELECT count(acemq.dead_letter_discard(id)) FROM acemq.dead_letters")
     call(db, "consumer_resume", "q")
-    await_end(db, [1])
+    eventually(lambda: db.value("SELECT stopped IS NOT NULL FROM acemq.consumer"))
+    discard_one()
+    eventually(lambda: "10000 dead letters" in (consumer(db)["problem"] or "") and consumer(db)["state"] == "stopped")
+    assert db.value("SELECT count(*) FROM effects") == 0
+    discard_one()
+    assert await_numbers(db, 1) == [1]
 
 
 @pytest.mark.long_only
@@ -392,7 +399,7 @@ def test_a_request_of_a_saga_that_has_waited_in_a_row_holds_nothing_either(db):
     send(db, "a", 1, headers={"acemq-reply-to": "acemq.saga.trip"})
     send(db, "a", 2)
     await_rows(db, 3)
-    db.sql("DELETE FROM bad WHERE n = 0; SELECT acemq.consumer_resume('q')")
+    db.sql("DELETE FROM bad WHERE n = 0; SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters")
     await_end(db, [0, 2])
     assert db.sql("SELECT message_id, ordering_key, acemq.dead_letter_retry(id) FROM acemq.dead_letters") == [
         ("m1", None, False)]

@@ -14,7 +14,8 @@ SEEDS = [int(seed) for seed in os.environ.get("ACEMQ_SEEDS", "1").split()]
 KINDS = ["single", "batch", "endpoint"]
 FAULTS = ["kill", "kill", "freeze", "cut_connections", "restart_broker", "crash_server", "failover"]
 DEPLOYS = ["move", "move_and_kill_broker", "rename", "change_selector", "split_or_merge", "split_or_merge"]
-CALM = ["pause", "rest"]
+CALM = ["pause", "pause_over_a_fix", "rest"]
+RESENDING = ["discard_and_send_again"]  # needs idempotency keys
 
 
 @pytest.fixture
@@ -41,7 +42,7 @@ def live(site, seed, steps, history_class=History):
 
 @pytest.mark.both_installs
 def test_a_short_history(new_site):
-    live(new_site("single"), 1, ["kill", "move", "rename", "rest"])
+    live(new_site("single"), 1, ["kill", "move", "rename", "pause_over_a_fix", *RESENDING])
 
 
 @pytest.mark.long_only
@@ -49,7 +50,7 @@ def test_a_short_history(new_site):
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("kind", KINDS)
 def test_faults_and_deploys(new_site, kind, seed, long_run):
-    live(new_site(kind), f"{kind} {seed}", (FAULTS + DEPLOYS + CALM) * (4 if long_run else 1))
+    live(new_site(kind), f"{kind} {seed}", (FAULTS + DEPLOYS + CALM + RESENDING) * (4 if long_run else 1))
 
 
 @pytest.mark.long_only
@@ -57,7 +58,7 @@ def test_faults_and_deploys(new_site, kind, seed, long_run):
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("kind", ["single", "endpoint"])
 def test_the_default_order_beside_messages_without_a_key(new_site, kind, seed, long_run):
-    steps = [step for step in FAULTS + DEPLOYS + CALM if step != "change_selector"]
+    steps = [step for step in FAULTS + DEPLOYS + CALM + RESENDING if step != "change_selector"]
     live(new_site(kind), f"default {kind} {seed}", steps * (4 if long_run else 1), DefaultHistory)
 
 

@@ -83,7 +83,7 @@ def test_one_bad_order_needs_one_call_and_the_others_none(db, by_size):
     await_rows(db, "SELECT id FROM acemq.dead_letter", [])
 
 
-def test_a_resume_undoes_a_release_that_fails_every_message(db, by_size):
+def test_retrying_its_group_undoes_a_release_that_fails_every_message(db, by_size):
     """The consumer `intact` gets the same messages.  With over 10,000 orders, the other one has stopped by then."""
     count = by_size(gate=30, release=11_000, long=11_000)
     open_shop(db, "billing", "intact", concurrency=2)
@@ -96,7 +96,11 @@ def test_a_resume_undoes_a_release_that_fails_every_message(db, by_size):
         await_rows(db, "SELECT count(*), sum(held) FROM acemq.dead_letters", [(count, 2 * count)])
     assert orders(db) == {}
 
+    call(db, "consumer_pause", "billing")
+    await_consumer(db, "billing", state="paused", in_flight=0)
     db.sql("DELETE FROM trouble")
+    [(group,)] = db.sql("SELECT error_group FROM acemq.dead_letter_groups")
+    db.sql("SELECT count(acemq.dead_letter_retry(id)) FROM acemq.dead_letters WHERE error_group = %s", (group,))
     call(db, "consumer_resume", "billing")
     await_finished(db, count)
     assert orders(db) == orders(db, "intact")

@@ -8,7 +8,7 @@ import pytest
 
 from cluster import fetch
 from consuming import await_consumer, call
-from held_orders import CODE, ORDERED, await_handled, await_held, create_handler, fix, row_id, send, start
+from held_orders import CODE, ORDERED, await_handled, await_held, create_handler, fix, retry_all, row_id, send, start
 from receiving import AT_GATE, await_at_gate, closed_gate
 
 pytestmark = [pytest.mark.both_installs, pytest.mark.long_only]
@@ -54,5 +54,5 @@ def test_a_successor_gets_the_rows_that_its_deploy_could_not_see(db, queue):
     send(db, "1c 2c", queue)
     await_held(db, "1a 2a", "1b 2b 1c 2c")
     fix(db)
-    call(db, "consumer_resume", "heir")
+    retry_all(db)
     await_handled(db, "1a 1b 1c 2a 2b 2c")

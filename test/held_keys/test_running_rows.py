@@ -10,7 +10,7 @@ import endpoint_app
 from cluster import fetch
 from consuming import WAIT, await_consumer, call, effects
 from failures import error_of
-from held_orders import CODE, ORDERED, await_handled, await_held, fix, row_id, send, start
+from held_orders import CODE, ORDERED, await_handled, await_held, fix, retry_all, row_id, send, start
 from receiving import AT_GATE, await_at_gate, closed_gate, eventually, kill_worker
 from wall_clock import clocked_database
 
@@ -47,7 +47,7 @@ def hold_three(db, **options):
 def test_a_message_that_runs_or_is_about_to_is_neither_corrected_nor_discarded(db, key):
     rows = hold_three(db, idempotency_key=key)
     with closed_gate(db):
-        call(db, "consumer_resume", "q")
+        retry_all(db)
         await_at_gate(db)
         assert_refused(db, *rows)
     await_handled(db, "1a 1b 1c")
@@ -58,7 +58,7 @@ def test_a_call_waits_for_a_short_handler_and_says_that_it_came_too_late(db):
     running, _ = hold_three(db, idempotency_key="none")
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         with closed_gate(db):
-            call(db, "consumer_resume", "q")
+            retry_all(db)
             await_at_gate(db)
             discard = pool.submit(db.cluster.sql, "SELECT acemq.dead_letter_discard(%s)", (running,), db.name)
             eventually(lambda: discard.done() or db.sql(
@@ -90,7 +90,7 @@ def test_the_messages_behind_a_failure_are_free_again(db):
     await_held(db, "1b", "1c 1d")
     assert call(db, "dead_letter_discard", row_id(db, "1c"))
     fix(db)
-    call(db, "consumer_resume", "q")
+    retry_all(db)
     await_handled(db, "1b 1d")
 
 
@@ -141,7 +141,7 @@ def test_a_living_consumer_keeps_its_rows_and_a_killed_one_loses_them(install, b
         row = row_id(db, "1b")
         fix(db)
         with closed_gate(db):
-            call(db, "consumer_resume", "q")
+            retry_all(db)
             await_at_gate(db)
             db.clock.set(90)
             eventually(lambda: db.value("SELECT taken_until > now() + '61 min' FROM acemq.dead_letter"

@@ -89,6 +89,13 @@ def await_consumer(db, name="q", wait=WAIT, **columns):
     return await_until(matching, wait, lambda: f"{columns} in {consumer(db, name)}", 0.05, (psycopg2.OperationalError,))
 
 
+def await_awaiting(db, count):
+    """Wait until so many messages wait for a release; their errors."""
+    query = "SELECT error FROM acemq.held_messages WHERE awaits_release ORDER BY id"
+    await_until(lambda: len(db.sql(query)) == count, WAIT, lambda: f"{count} waiting messages in {db.sql(query)}")
+    return [error for (error,) in db.sql(query)]
+
+
 def effects(db):
     """The messages whose handler has committed, as dicts, in the order of the calls."""
     return [row for (row,) in db.sql("SELECT to_jsonb(e) FROM effects e ORDER BY n")]

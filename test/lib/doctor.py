@@ -61,8 +61,16 @@ def hint(db, check):
 
 
 def statements(db, check):
-    """What the hint says to run, as it is printed; nothing if the check passes."""
-    return re.findall(r"(?:run|with) (SELECT .*?[;.])(?=  |$)", hint(db, check) or "")
+    """What the hint says to run; nothing if the check passes.  It is taken to apply to every group and error."""
+    printed = re.findall(r"(?:run|with) (SELECT .*?[;.])(?=  |$)", hint(db, check) or "")
+    filled = []
+    for statement in printed:
+        if "THE_GROUP" in statement:
+            groups = db.sql("SELECT error_group FROM acemq.dead_letter_groups ORDER BY first_id")
+            filled += [statement.replace("THE_GROUP", group) for (group,) in groups]
+        else:
+            filled.append(statement.replace("%THE_ERROR%", "*"))
+    return filled
 
 
 def documented(heading):

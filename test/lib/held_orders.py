@@ -60,3 +60,7 @@ def row_id(db: Database, message: str) -> int:
 
 def fix(db: Database) -> None:
     db.sql("DELETE FROM declined")
+
+
+def retry_all(db: Database) -> None:
+    db.sql("SELECT count(acemq.dead_letter_retry(id)) FROM acemq.dead_letters")

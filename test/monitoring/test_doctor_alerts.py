@@ -26,9 +26,19 @@ OTHER_METRICS = {
     "identity": {'acemq_relay_in_state{state="fenced"}': 1}, "broker": {DISCONNECTED: 1},
     "backlog": {"acemq_outbox_oldest_age": 400}, "held lanes": {"acemq_outbox_held_age": 200},
     "retired messages": {"acemq_outbox_retired": 1}, "dead letters": {"acemq_dead_letters": 1},
-    "held keys": {"acemq_held_keys": 1},
     "topology": {"acemq_topology_refused": 1}, "sagas": {"acemq_saga_unresolved": 1},
     "stalled sagas": {"acemq_saga_stalled": 1}, "failing sagas": {"acemq_saga_failing": 1}}
+
+# These checks are in both tables.  A second gauge says whether they are critical.
+GRADED = {"held keys": "acemq_held_keys", "awaited releases": "acemq_held_awaiting",
+          "postponed keys": "acemq_held_postponed"}
+
+
+def graded_metrics(check, is_critical):
+    if check not in GRADED:
+        return {}
+    return {GRADED[check]: 1, GRADED[check] + "_critical": int(is_critical),
+            "acemq_dead_letters": int(check == "held keys")}
 
 
 def failing(*checks):
@@ -62,23 +72,26 @@ def checks_in_the_source():
 
 
 def test_every_check_has_a_rule_or_a_reason(tmp_path):
-    assert sorted([*PAGES, *TICKETS]) == sorted(checks_in_the_source())
-    cases = {}
-    for check, cell in (PAGES | TICKETS).items():
-        alerts = re.findall(r"`(\w+)`", cell)
-        assert alerts or (check in TICKETS and cell.startswith("none, because ")), check
-        for alert in alerts:
-            assert RULES[alert]["labels"]["severity"] == ("critical" if check in PAGES else "warning"), check
-        minutes = 5 if check in PAGES else 360 if check == "old snapshots" else 60
-        cases[check] = incident(failing(check) | OTHER_METRICS.get(check, {}), minutes, *alerts)
-    evaluate(tmp_path, [cases[check] for check in PAGES], every="5m")
-    evaluate(tmp_path, [cases[check] for check in TICKETS], every="1h")
+    assert PAGES.keys() | TICKETS.keys() == checks_in_the_source() and PAGES.keys() & TICKETS.keys() == GRADED.keys()
+    for table, severity, every in (PAGES, "critical", "5m"), (TICKETS, "warning", "1h"):
+        cases = []
+        for check, cell in table.items():
+            alerts = re.findall(r"`(\w+)`", cell)
+            assert alerts or (table is TICKETS and cell.startswith("none, because ")), check
+            assert all(RULES[alert]["labels"]["severity"] == severity for alert in alerts), check
+            minutes = 5 if table is PAGES else 360 if check == "old snapshots" else 60
+            series = failing(check) | OTHER_METRICS.get(check, {}) | graded_metrics(check, table is PAGES)
+            cases.append(incident(series, minutes, *alerts))
+        evaluate(tmp_path, cases, every)
     assert [alert for alert in RULES if alert not in read("README.md")] == []
 
 
 @pytest.mark.both_installs
 def test_the_doctor_gives_each_finding_the_severity_of_its_rules(db):
-    """No database can fail all checks at once, so the view gets the doctor's rows from the test."""
+    """No database can fail all checks at once, so the view gets the doctor's rows from the test.
+
+    test_key_alarms.py has the checks whose severity depends on their finding.
+    """
     def severities(failing_checks):
         db.sql("""CREATE OR REPLACE FUNCTION acemq.doctor()
                   RETURNS TABLE ("check" text, ok boolean, detail text, hint text)
@@ -96,7 +109,7 @@ def test_the_doctor_gives_each_finding_the_severity_of_its_rules(db):
 
     of_rules = {check: min((RULES[alert]["labels"]["severity"] for alert in re.findall(r"`(\w+)`", cell)),
                            default="warning")
-                for check, cell in (PAGES | TICKETS).items()}
+                for check, cell in (PAGES | TICKETS).items() if check not in GRADED}
     unpaused = {check: severity for check, severity in of_rules.items() if check != "not paused"}
     assert severities(unpaused) == unpaused
     assert severities(of_rules) == of_rules | {"broker": "warning", "consumers": "warning"}

@@ -5,7 +5,7 @@ import pytest
 from cluster import fetch
 from consuming import await_consumer, call, consumer, publish
 from doctor import await_clean_doctor, findings, hint, statements
-from held_orders import await_handled, await_held, fix, row_id, send, start
+from held_orders import await_handled, await_held, fix, retry_all, row_id, send, start
 
 pytestmark = pytest.mark.both_installs
 
@@ -52,7 +52,7 @@ def test_only_a_dead_letter_makes_a_key_loud(db):
     assert consumer(db)["problem"].startswith("2 dead letters hold their keys, such as dead letter")
     fix(db)
     db.sql(*statements(db, "held keys"))
-    await_handled(db, "1a 1b 2a 2b 4a 5a")
+    await_handled(db, "1a 1b 4a 5a")
     await_clean_doctor(db)
 
 
@@ -72,7 +72,7 @@ def test_the_age_is_that_of_the_oldest_held_message(db):
                (hours, message_id))
     assert 2 * 3600 <= age() < 2 * 3600 + 600
     fix(db)
-    call(db, "consumer_resume", "q")
+    retry_all(db)
     await_held(db, "", "")
     assert age() == 0
 

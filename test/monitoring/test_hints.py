@@ -19,7 +19,7 @@ def test_the_worst_consumer_is_named(db):
         publish_numbers(db, range(count), name)
     await_rows(db, 35)
     assert re.search('consumer "b" has 25.*others.*acemq.dead_letters', findings(db)["dead letters"])
-    assert "consumer = 'b'" in statements(db, "dead letters")[0]
+    assert "WHERE error_group = " in hint(db, "dead letters")
     await_finding(db, "consumers", "2 with a problem")
     assert "ordered_by" not in hint(db, "consumers")
 

@@ -27,19 +27,20 @@ def try_again(db, messages):
         await_until(lambda row=row: db.sql("SELECT FROM acemq.held_messages WHERE id = %s AND due_at > now()", (row,)))
 
 
-def test_a_day_of_postponements_is_reported_if_messages_wait_behind_them(db):
+def test_five_minutes_of_postponements_are_reported_if_messages_wait_behind_them(db):
     """Nothing waits behind 2a, 3a fails, and 4a has been postponed only once."""
     start(db, "1a", "2a", "3a", "4a", code=CODE, returns="acemq.ack", max_attempts=9, retry_delay="1 h")
     send(db, "1a 2a 3a 4a 1b 3b 4b")
     await_held(db, "", "1a 2a 3a 4a 1b 3b 4b")
-    let_pass(db, "23 h")
+    let_pass(db, "3 min")
     try_again(db, "1a 2a 3a")
     assert "postponed keys" not in findings(db)
 
-    let_pass(db, "2 h")
+    let_pass(db, "2 min")
     try_again(db, "1a 2a 3a")
     assert await_finding(db, "postponed keys") == (
-        f'1 postponed for over a day: consumer "q" keeps postponing message {row_id(db, "1a")} with the key "1"')
+        '1 postponed for over five minutes: '
+        f'consumer "q" keeps postponing message {row_id(db, "1a")} with the key "1"')
     assert '"ordered_by": "none"' in hint(db, "postponed keys")
     await_consumer(db, state="consuming", problem=None)
 
@@ -50,7 +51,7 @@ def test_a_day_of_postponements_is_reported_if_messages_wait_behind_them(db):
 
 
 @pytest.mark.long_only
-def test_the_day_behind_a_dead_letter_does_not_count(db):
+def test_the_time_behind_a_dead_letter_does_not_count(db):
     start(db, "3a", "3b", code=CODE, returns="acemq.ack", max_attempts=1)
     send(db, "3a 3b 3c")
     await_held(db, "3a", "3b 3c")

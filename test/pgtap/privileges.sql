@@ -95,7 +95,7 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_operat
                     'outbox_change', 'outbox_purge', 'outbox_release', 'outbox_release_all', 'outbox_sweep', 'relay_pause', 'relay_resume', 'version',
                     'schema_set_compatibility', 'outbox_resend', 'state_purge',
                     'worker_restart', 'idempotency_purge', 'schema_import', 'claim_check_purge', 'consumer_pause', 'consumer_resume',
-                    'consumer_skip',
+                    'consumer_skip', '_resume_effects',
                     'dead_letter_retry', '_dead_letter_retry', 'dead_letter_discard', '_dead_letter_discard',
                     'dead_letter_check', '_dead_letter_check', 'dead_letter_restore', '_dead_letter_restore',
                     'dead_letter_change', '_dead_letter_change', 'dead_letter_correct', '_dead_letter_correct',

@@ -202,7 +202,7 @@ SELECT acemq._purge_expired((acemq._purge_expired(NULL)).places);
 -- == waiting
 :dead_letter; UPDATE acemq.dead_letter SET awaits = '{"event": "e"}', consumer_id = gen_random_uuid() WHERE id = 0;
 SELECT acemq._release_in_turn(NULL, NULL);
-SELECT acemq._poll_waiting(), acemq._with_release_hint('rows', NULL);
+SELECT acemq._poll_waiting(), (SELECT count(*) FROM acemq._check_awaited_releases());
 SELECT acemq._release_in_turn(NULL, NULL);
 -- == held_rows
 INSERT INTO acemq.dead_letter (id, attempts, consumer_id, consumer, run_as, queue, kind, headers, properties, body, lane)
@@ -224,6 +224,7 @@ FROM acemq.consumer WHERE name = 'holding';
 -- == held_key
 :holder; UPDATE acemq.consumer SET stopped = '{}' WHERE name = 'rows';
 SELECT problem FROM acemq.consumers;
+SELECT * FROM acemq._resume_effects('rows');
 SELECT acemq.consumer_resume('rows'), acemq.dead_letter_retry(0, '2'), acemq.idempotency_purge(), acemq.dead_letter_discard(0);
 -- == retention
 :keep_for_a_day; :dead_letter;

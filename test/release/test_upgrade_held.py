@@ -8,7 +8,7 @@ import managed
 from cluster import fetch
 from consuming import await_consumer, call, publish_all
 from failures import error_of
-from held_orders import ORDERED, ROWS, await_handled, await_held, fix, send, start
+from held_orders import ORDERED, ROWS, await_handled, await_held, fix, retry_all, send, start
 from make_dump import client
 from manual import code_blocks
 from upgrades import upgrading
@@ -103,7 +103,7 @@ def go_on(db):
     send_with_object_as_key(db, "2c")
     await_held(db, "1a 2a", "1b 2b 1c 2c")
     fix(db)
-    call(db, "consumer_resume", "q")
+    retry_all(db)
     await_handled(db, "1a 1b 1c 2a 2b 2c 3a")
 
 

@@ -7,6 +7,7 @@ import pytest
 from consuming import call, effects
 from draining import add, consume, drain, sqlstate, waiting
 
+RETRY_ALL = "SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters"
 FAIL_BAD = "IF m.id IN (TABLE public.bad) AND m.payload -> 'fixed' IS NULL THEN RAISE 'no'; END IF;"
 ACKED, DEAD = ("acked", None), ("dead_lettered", "exhausted 1 attempt: no")
 
@@ -33,10 +34,9 @@ def held(app):
 
 @pytest.mark.parametrize("cure, rest", [
     ("DELETE FROM bad; SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters", "a2 a3 a4 a5"),
-    ("DELETE FROM bad; SELECT acemq.consumer_resume('q')", "a2 a3 a4 a5"),
     ("""SELECT acemq.dead_letter_retry(id, payload || '{"fixed": 1}') FROM acemq.dead_letters""", "a2 a3 a4 a5"),
     ("DELETE FROM bad; SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters", "a3 a4 a5")],
-    ids=["retry", "resume", "correction", "discard"])
+    ids=["retry", "correction", "discard"])
 def test_a_dead_letter_holds_only_its_key(app, cure, rest):
     start(app, "a1 a2 b1 a3 b2", "a2")
     assert drain(app) == [ACKED, DEAD, ACKED, ACKED]
@@ -46,7 +46,7 @@ def test_a_dead_letter_holds_only_its_key(app, cure, rest):
     assert (held(app), waiting(app)) == ("a3 a4", [])
     assert sqlstate(app, "SELECT acemq.consumer_skip('q')") == "55000"
 
-    call(app, "consumer_resume", "q")
+    app.sql(RETRY_ALL)
     assert drain(app) == [DEAD]
     send(app, "a5")
     app.sql(cure)
@@ -54,7 +54,8 @@ def test_a_dead_letter_holds_only_its_key(app, cure, rest):
     send(app, "a2")
     drain(app)
     assert handled(app) == "a1 b1 b2 b3 " + rest
-    assert app.sql("SELECT id FROM acemq.dead_letter") == waiting(app) == []
+    assert app.sql("SELECT cause FROM acemq.dead_letter") == ([] if "a2" in rest else [("discarded",)])
+    assert waiting(app) == []
 
 
 @pytest.mark.parametrize("delay", ["0", "1 s"])
@@ -112,6 +113,8 @@ def test_an_endpoint_gets_no_request_for_a_held_key(app):
 
     assert posted() == ["b1"]
     call(app, "consumer_resume", "q")
+    assert posted() == ["b1"]
+    app.sql(RETRY_ALL)
     assert posted() == ["a1", "a2", "b1", "a3"]
 
 
@@ -121,6 +124,6 @@ def test_a_long_key_is_no_endless_loop(app):
     app.sql("""SELECT acemq.outbox_add('', 'q', '{"k": "a"}', message_id => 'a' || n)
                FROM generate_series(1, 2100) n""")
     drain(app)
-    app.sql("DELETE FROM bad; SELECT acemq.consumer_resume('q')")
+    app.sql("DELETE FROM bad; " + RETRY_ALL)
     drain(app)
     assert handled(app).split() == [f"a{n}" for n in range(2101)]

@@ -213,4 +213,4 @@ def test_a_drain_defers_what_a_consumer_defers(db, cluster, seed, options):
                 assert plain.sql(HELD) == expected
                 await_until(lambda: is_idle(db) and db.sql(HELD) == expected, WAIT,
                             lambda: {"drain": expected, "broker": db.sql(HELD)}, 0.1)
-        assert (db.value("SELECT count(*) FROM seen") == 40) == (options.get("on_error") != "dead_letter")
+        assert db.value("SELECT count(*) FROM seen") == 40

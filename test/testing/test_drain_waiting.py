@@ -8,7 +8,7 @@ from consuming import call, effects
 from draining import add, consume, drain
 
 UNKNOWN = 'subject "paid" has no JSON schema of version 2'
-WAITS = ("rejected", "could not be handled: " + UNKNOWN)
+WAITS = ("postponed", "could not be handled: " + UNKNOWN)
 ACKED = ("acked", None)
 
 
@@ -28,7 +28,7 @@ def register(app):
     ({"ordered_by": "payload:k"}, [WAITS, ACKED], "b1 a2 a1"),
     ({"dead_letters": "queue"}, [WAITS, ACKED, ACKED], "a1 b1 a2"),
     ({"on_error": "stop"}, [("stopped", WAITS[1])], "a2 a1 b1"),
-    ({"ordered_by": "payload:k", "on_error": "dead_letter"}, [WAITS, ACKED, ACKED], "a1 b1")])
+    ({"ordered_by": "payload:k", "on_error": "dead_letter"}, [WAITS, ACKED], "b1 a2 a1")])
 def test_a_drain_lets_an_unknown_version_wait(app, options, before, after):
     consume(app, **options)
     send(app)
@@ -47,7 +47,7 @@ def test_in_a_drain_a_handler_cannot_pose_as_acemq(app):
     assert app.sql("SELECT cause, awaits_release FROM acemq.dead_letters") == [("failed", False)]
 
 
-@pytest.mark.parametrize("on_error, unknown", [("hold", "b1"), ("stop", ""), ("dead_letter", "a1 b1")])
+@pytest.mark.parametrize("on_error, unknown", [("hold", "b1"), ("stop", ""), ("dead_letter", "b1")])
 def test_no_request_is_made_of_what_an_endpoint_cannot_read(app, on_error, unknown):
     def posted():
         return " ".join(json.loads(body)["id"] for (body,) in app.sql("SELECT body FROM acemq.test_requests('q')"))
@@ -66,5 +66,6 @@ def test_a_newer_version_with_its_idempotency_key_elsewhere_waits(app):
     consume(app, dead_letters="table", idempotency_key="payload:order")
     send(app)
     drain(app)
-    assert app.sql("SELECT message_id, cause, awaits_release FROM acemq.dead_letters ORDER BY 1") == [
-        ("a1", "unusable", False), ("a2", "unknown_version", True), ("b1", "unusable", False)]
+    assert app.sql("SELECT message_id, cause FROM acemq.dead_letters ORDER BY 1") == [
+        ("a1", "unusable"), ("b1", "unusable")]
+    assert app.sql("SELECT message_id, awaits_release FROM acemq.held_messages") == [("a2", True)]

@@ -1,6 +1,39 @@
 -- consumer_defer(): the events that a consumer gets, and cannot read yet.  waiting.sql has what becomes
 -- of their messages.
 
+-- A name is compared byte by byte, so one with a slip of the hand would match no message.
+CREATE OR REPLACE FUNCTION acemq._check_event_name(argument text, event text) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    -- These match bytes of UTF-8 in hexadecimal, which is the same in every database encoding.
+    spaces constant text := '(20|c2a0|e2808[0-9ab]|e280a[89f]|e38080|efbbbf)';
+    quotes constant text := '(22|27|60|e2809[89acde]|c2ab|c2bb)';
+    bytes text;
+BEGIN
+    PERFORM acemq._check_broker_name(argument, event);
+    bytes := encode(convert_to(event, 'UTF8'), 'hex');
+    IF bytes ~ '^(..)*([01].|7f|c2[89].)' THEN
+        PERFORM acemq._refuse('22023', argument, 'has a control character',
+                              'Remove it.  It may be the carriage return of a Windows file.');
+    ELSIF bytes ~ format('^%s|%1$s$', spaces) THEN
+        PERFORM acemq._refuse('22023', argument, 'begins or ends with white space',
+                              'Pass the type or routing key exactly as the messages have it.');
+    ELSIF bytes ~ format('^%s.*%1$s$', quotes) THEN
+        PERFORM acemq._refuse('22023', argument, 'is enclosed in quotes',
+                              'Pass the type or routing key without them.');
+    ELSIF event COLLATE "C" ~ '([*]|(^|[.])#)($|[.])' THEN
+        PERFORM acemq._refuse('22023', argument, 'has a wildcard',
+                              'Name each type or routing key by itself.');
+    ELSIF strpos(event COLLATE "C", ',') > 0 THEN
+        RAISE NOTICE 'the event "%" has a comma, and counts as one name', event
+            USING HINT = 'If you meant several events, name each by itself.';
+    END IF;
+END
+$$;
+COMMENT ON FUNCTION acemq._check_event_name IS
+    'internal: raises an error unless the text can be meant as one type or routing key';
+
 -- In a deploy the call is only noted, so that it may stand anywhere in the file.  See _take_deferrals().
 CREATE OR REPLACE FUNCTION acemq._consumer_defer(caller acemq._caller, name text, event text)
     RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -8,11 +41,7 @@ AS $$
 DECLARE
     c acemq.consumer;
 BEGIN
-    PERFORM acemq._check_broker_name('name', name), acemq._check_broker_name('event', event);
-    IF event COLLATE "C" ~ '(^|[.])[*#]($|[.])' THEN
-        PERFORM acemq._refuse('22023', 'event', 'has a wildcard',
-                              'Name each type or routing key in a call of its own.');
-    END IF;
+    PERFORM acemq._check_broker_name('name', name), acemq._check_event_name('event', event COLLATE "default");
     IF (acemq._open_deploy()).name IS NOT NULL THEN
         PERFORM acemq._deploy_note('deferral', jsonb_build_array(name, event)::text COLLATE "default");
         RETURN;

@@ -17,6 +17,9 @@ RETURNS boolean
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+    IF stop ->> 'cause' = 'held_keys' THEN
+        stop := stop || jsonb_build_object('problem', acemq._too_many_keys_problem(id));
+    END IF;
     UPDATE acemq.consumer c SET stopped = stop, drain_failures = NULL
     WHERE c.id = $1 AND c.on_error IN ('stop', 'hold') AND c.stream_offset IS NULL
       AND c.stopped IS NULL AND generation IN (0, c.xmin::text::bigint);

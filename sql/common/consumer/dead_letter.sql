@@ -48,6 +48,7 @@ BEGIN
               AND (d.consumer = $1 AND (d.consumer_id = c.id OR d.run_as = c.run_as)) IS TRUE
               AND (d.key_selector = c.idempotency_key) IS NOT FALSE
               AND acemq._id_conflict(marks ->> key, d.type) IS NULL
+              AND NOT acemq._may_get_another_key(c, d.type, d.first_routing_key)
             FOR UPDATE OF d SKIP LOCKED));
     END IF;
 END $$;
@@ -58,8 +59,9 @@ COMMENT ON FUNCTION acemq._dead_letter_settle IS 'internal: deletes the dead let
 -- `key` is the stored idempotency key, if the attempt came as far as that.  The caller has checked that it may write for the consumer.
 --
 -- `place` is from core/verdict/verdict.c.  It has the `cause`, an endpoint's `http_status` and the `ordering_key`.
--- For a message that waits for a release it has what that `awaits`, and when it `expires`.  For a dead letter that
--- holds its key it has the `lane`, the `lane_rule`, the time `received`, and the `id` of the held message that it replaces.
+-- For a message that waits for a release it has what that `awaits`, when it `expires`, and if it is deferred its `key`.
+-- For a dead letter that holds its key it has the `lane`, the `lane_rule`, the time `received`, and the `id` of the held
+-- message that it replaces.
 CREATE OR REPLACE FUNCTION acemq._dead_letter_add(
     consumer uuid, kind text, m acemq.message, error text, error_code text, error_context text, properties bytea, body bytea,
     key text, place jsonb)
@@ -75,8 +77,9 @@ DECLARE
         || acemq._amqp_header('acemq-replayed-from', 'S', 'acemq.dead_letters')
         || acemq._amqp_header('acemq-replay-count', 'I', int4send(least(replays + 1, 2147483647)::integer));
     claim text := acemq._claim_of_body(body);
-    lane constant bigint := place -> 'lane';
-    former_id constant bigint := place -> 'id';
+    lane bigint := place -> 'lane';
+    former_id bigint := place -> 'id';
+    mark text;
     claimed_body bytea;
     key_type text;
     former acemq.dead_letter;
@@ -110,11 +113,20 @@ BEGIN
     IF c.idempotency_key = 'id' THEN
         key := coalesce(key, acemq._scoped_key(c.idempotency_scope, m.id));
         key_type := m.type;
+    ELSIF jsonb_exists(place -> 'awaits', 'event') THEN
+        key := coalesce(key, acemq._scoped_key(c.idempotency_scope, place ->> 'key'));
+        place := place || jsonb_build_object('awaits', acemq._awaited_event(place -> 'awaits', key));
+        key := NULL;
     END IF;
     IF key IS NOT NULL THEN
         IF acemq._dead_letter_hold_key(key) THEN
-            IF acemq._is_spent(acemq._key_marks(ARRAY[key]) ->> key, key_type, body) THEN
+            mark := acemq._key_marks(ARRAY[key]) ->> key;
+            IF acemq._id_conflict(mark, key_type) IS NULL THEN
                 RETURN true;
+            ELSIF mark = acemq._discard_mark(body) AND NOT jsonb_exists(place, 'awaits') THEN
+                lane := NULL;
+                former_id := NULL;
+                place := place || '{"cause": "discarded"}';
             END IF;
         END IF;
         -- Another body is another message, which may be the correction of the first.  A row that keeps its place

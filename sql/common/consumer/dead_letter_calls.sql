@@ -200,6 +200,7 @@ BEGIN
         RETURN false;
     ELSIF d.lane IS NOT NULL THEN
         DELETE FROM acemq.dead_letter r WHERE r.id = d.id;
+        PERFORM acemq._note_freed_key(d.consumer_id) WHERE d.kind <> 'held';
         IF acemq._has_had_its_turn(d) THEN
             RETURN false;
         END IF;

@@ -24,7 +24,7 @@ SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type
        d.lane, d.ordering_key, d.version, d.content_type, d.routing_key, d.first_payload,
        d.first_body, d.cause, d.awaits, d.error_group, d.token
 FROM acemq._own_dead_letter d
-WHERE (d.error_group IS NOT NULL) IS TRUE AND d.kind IN ('dead_lettered', 'parked')
+WHERE (d.error_group IS NOT NULL) IS TRUE AND d.kind IN ('dead_lettered', 'parked') AND d.awaits IS NULL
 UNION ALL
 SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
        d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at, d.consumer_id,
@@ -44,11 +44,11 @@ SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type
            WHERE behind.consumer_id = d.consumer_id AND behind.lane = d.lane AND behind.id > d.id)
        END AS held,
        d.version, d.content_type, d.routing_key, d.first_payload, d.first_body,
-       d.cause, d.awaits IS NOT NULL AS awaits_release, d.error_group, d.token
+       d.cause, false AS awaits_release, d.error_group, d.token
 FROM acemq._grouped_dead_letter d;
 
 COMMENT ON VIEW acemq.dead_letters IS
-    'the dead-lettered and parked messages of consumers with "dead_letters": "table". An operator sees all, another role those of its consumers';
+    'the messages that consumers have dead-lettered or parked, except those that went to queues. An operator sees all, another role those of its consumers';
 COMMENT ON COLUMN acemq.dead_letters.id IS 'the argument of dead_letter_retry() and dead_letter_discard()';
 COMMENT ON COLUMN acemq.dead_letters.consumer IS 'the consumer that gave up on the message, which may have been dropped since';
 COMMENT ON COLUMN acemq.dead_letters.queue IS 'the queue or stream that the message was read from';
@@ -75,7 +75,7 @@ COMMENT ON COLUMN acemq.dead_letters.first_body IS
 COMMENT ON COLUMN acemq.dead_letters.cause IS
     'why its last attempt failed, as one word; null if a release before 4.0.0 stored it';
 COMMENT ON COLUMN acemq.dead_letters.awaits_release IS
-    'whether it only waits for a release of its consumer that can read it';
+    'always false, because the messages that wait for a release are in acemq.held_messages';
 COMMENT ON COLUMN acemq.dead_letters.error_group IS
     'a short text that is equal for dead letters with the same kind of error';
 COMMENT ON COLUMN acemq.dead_letters.token IS
@@ -83,13 +83,15 @@ COMMENT ON COLUMN acemq.dead_letters.token IS
 
 CREATE OR REPLACE VIEW acemq.held_messages WITH (security_barrier) AS
 SELECT d.id, d.consumer, d.queue, d.ordering_key, d.message_id, d.correlation_id, d.type, d.payload,
-       d.body, d.headers, d.attempts, d.error, d.error_code, d.received_at, d.due_at,
-       d.version, d.content_type, d.routing_key, d.first_payload, d.first_body, d.token
+       d.body, d.headers, d.attempts - (d.awaits IS NOT NULL)::integer AS attempts, d.error,
+       d.error_code, coalesce(d.received_at, d.failed_at) AS received_at, d.due_at,
+       d.version, d.content_type, d.routing_key, d.first_payload, d.first_body, d.token,
+       d.awaits IS NOT NULL AS awaits_release
 FROM acemq._own_dead_letter d
-WHERE d.kind = 'held';
+WHERE d.kind = 'held' OR d.awaits IS NOT NULL;
 
 COMMENT ON VIEW acemq.held_messages IS
-    'the messages of ordered consumers that wait for a retry, a postponement or an earlier message of their key. An operator sees all, another role those of its consumers';
+    'the messages that wait in this database for a retry, a postponement, a release of their consumer or an earlier message of their key. An operator sees all, another role those of its consumers';
 COMMENT ON COLUMN acemq.held_messages.id IS
     'its place among the messages of its key, and the argument of dead_letter_retry() and dead_letter_discard()';
 COMMENT ON COLUMN acemq.held_messages.consumer IS 'the consumer that will handle the message';
@@ -102,7 +104,7 @@ COMMENT ON COLUMN acemq.held_messages.payload IS 'as in acemq.dead_letters';
 COMMENT ON COLUMN acemq.held_messages.body IS 'as in acemq.dead_letters';
 COMMENT ON COLUMN acemq.held_messages.headers IS 'the application''s headers, as in acemq.message';
 COMMENT ON COLUMN acemq.held_messages.attempts IS 'how many of its attempts have failed';
-COMMENT ON COLUMN acemq.held_messages.error IS 'why it has last failed or was postponed';
+COMMENT ON COLUMN acemq.held_messages.error IS 'why it has last failed, was postponed, or waits for a release';
 COMMENT ON COLUMN acemq.held_messages.error_code IS 'the SQLSTATE, if its last attempt raised an error';
 COMMENT ON COLUMN acemq.held_messages.received_at IS 'when the broker delivered it';
 COMMENT ON COLUMN acemq.held_messages.due_at IS 'when its retry or postponement is due; null if it waits only for its turn';
@@ -112,3 +114,5 @@ COMMENT ON COLUMN acemq.held_messages.routing_key IS 'as in acemq.dead_letters';
 COMMENT ON COLUMN acemq.held_messages.first_payload IS 'as in acemq.dead_letters';
 COMMENT ON COLUMN acemq.held_messages.first_body IS 'as in acemq.dead_letters';
 COMMENT ON COLUMN acemq.held_messages.token IS 'as in acemq.dead_letters';
+COMMENT ON COLUMN acemq.held_messages.awaits_release IS
+    'whether it waits for a release of its consumer that handles its event or version';

@@ -43,7 +43,7 @@ CREATE OR REPLACE VIEW acemq.dead_letter_groups AS
 SELECT d.error_group, min(d.consumer) AS consumer, count(*) AS letters, count(d.lane) AS held_keys,
        min(d.id) AS first_id, max(d.id) AS last_id, max(d.failed_at) AS last_failed_at
 FROM (SELECT error_group, consumer, lane, id, failed_at FROM acemq._described_dead_letter
-      WHERE error_group IS NOT NULL AND kind IN ('dead_lettered', 'parked')
+      WHERE error_group IS NOT NULL AND kind IN ('dead_lettered', 'parked') AND awaits IS NULL
       UNION ALL
       SELECT old_error_group, consumer, lane, id, failed_at FROM acemq._described_dead_letter
       WHERE error_group IS NULL AND kind IN ('dead_lettered', 'parked')
@@ -72,7 +72,7 @@ BEGIN
     IF error_group IS NULL THEN
         RETURN QUERY
         SELECT d.id FROM acemq.dead_letter d
-        WHERE d.id > after_id AND (d.kind IN ('dead_lettered', 'parked')) IS TRUE
+        WHERE d.id > after_id AND (d.kind IN ('dead_lettered', 'parked') AND d.awaits IS NULL) IS TRUE
         ORDER BY d.id LIMIT max_rows;
         RETURN;
     END IF;
@@ -81,7 +81,7 @@ BEGIN
     SELECT page.id FROM (
         (SELECT d.id FROM acemq._described_dead_letter d
          WHERE (d.error_group, d.id) > ($3 COLLATE "C", after_id) AND d.error_group <= $3 COLLATE "C"
-           AND d.kind IN ('dead_lettered', 'parked')
+           AND d.kind IN ('dead_lettered', 'parked') AND d.awaits IS NULL
          ORDER BY d.error_group, d.id LIMIT max_rows)
         UNION ALL
         (SELECT d.id FROM acemq._described_dead_letter d

@@ -3,7 +3,7 @@
 -- A row of acemq.dead_letter with a `lane`, the hash of its ordering key, keeps its place: the rows
 -- of a consumer and lane are handled in the order of their ids.  One of the kind "held" is no dead
 -- letter.  It has the message as it was delivered, the `attempts` that have failed since then, and
--- perhaps a `due_at`.  One of any other kind waits for a person.
+-- perhaps a `due_at`.  One of any other kind waits for a person, unless it `awaits` a release.
 --
 -- The lane -1 has the rows whose key is not known.  They come after all others, and the receiver
 -- sorts them into their lanes.  It also does that with all rows if one has another `lane_rule` than
@@ -62,10 +62,10 @@ BEGIN
         FROM unnest(messages) WITH ORDINALITY m
     ), wanted AS (
         SELECT * FROM numbered m
-        WHERE m.key IS NULL
+        WHERE m.key IS NULL OR acemq._may_get_another_key(c, m.type, m.first_routing_key)
            OR m.copy_number = 1
               AND (jsonb_exists(marks, m.key)
-                   AND acemq._is_spent(marks ->> m.key, m.key_type, m.body)) IS NOT TRUE
+                   AND acemq._id_conflict(marks ->> m.key, m.key_type) IS NULL) IS NOT TRUE
               -- OFFSET keeps this a lookup for each message, whatever the size of the table.
               AND NOT EXISTS (SELECT FROM acemq.dead_letter d
                               WHERE d.key = m.key

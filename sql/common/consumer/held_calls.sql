@@ -1,4 +1,4 @@
--- What a retry, a discard and consumer_resume() do to the rows that keep the order of a key.
+-- What a retry and a discard do to the rows that keep the order of a key.
 -- held.sql describes those rows.
 
 -- A receiver lists its keys again when the consumer's row has a new version.  One version is enough
@@ -20,6 +20,15 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._announce_held_change IS
     'internal: tells a consumer that this transaction changes its held rows';
+
+-- Only the stop at too many held keys names no message.  If as many remain, the receiver stops again
+-- before it runs anything.
+CREATE OR REPLACE FUNCTION acemq._note_freed_key(consumer uuid) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    UPDATE acemq.consumer c SET stopped = NULL WHERE c.id = $1 AND NOT jsonb_exists(c.stopped, 'message');
+END $$;
+COMMENT ON FUNCTION acemq._note_freed_key IS
+    'internal: ends the stop of a consumer at too many held keys, because it has one less';
 
 -- The receiver renews the keys of its rows when its definition changes, but a paused one does not.
 -- A row does not show a message's properties, so a new idempotency_key that needs those gives null.
@@ -112,7 +121,7 @@ BEGIN
                                 'until', clock_timestamp() + retention)) AS r (is_marked boolean);
 END $$;
 COMMENT ON FUNCTION acemq._mark_discarded IS
-    'internal: confirms the idempotency key of a discarded message, so that its copies are dropped';
+    'internal: confirms the idempotency key of a discarded message, so that no copy takes effect by itself';
 
 CREATE OR REPLACE FUNCTION acemq._unmark_discarded(key text) RETURNS void
     LANGUAGE plpgsql STRICT
@@ -133,7 +142,7 @@ CREATE OR REPLACE FUNCTION acemq._retry_in_place(d acemq.dead_letter) RETURNS vo
 AS $$
 BEGIN
     IF d.kind <> 'held' THEN
-        PERFORM acemq._unmark_discarded(acemq._current_key(d));
+        PERFORM acemq._unmark_discarded(acemq._current_key(d)), acemq._note_freed_key(d.consumer_id);
         d.properties := acemq._retry_properties(d);
         d.attempts := 0;
         d.received_at := clock_timestamp();
@@ -153,56 +162,3 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._retry_in_place IS
     'internal: lets a row with a lane be handled as soon as it has its turn';
-
--- The caller has locked the consumer, and gives its row a new version.
-CREATE OR REPLACE FUNCTION acemq._resume_held_keys(c acemq.consumer) RETURNS void
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
-AS $$
-DECLARE
-    d acemq.dead_letter;
-BEGIN
-    PERFORM acemq._release_readable(c);
-
-    -- The conditions on kind and lane are those of the index dead_letter_holder.  Only a person can tell
-    -- whether a route that has answered with the wrong status has done its work.
-    FOR d IN SELECT * FROM acemq.dead_letter
-             WHERE consumer_id = c.id AND kind <> 'held' AND num_nonnulls(lane) = 1
-               AND (awaits IS NULL AND acemq._cause(cause, error) IS DISTINCT FROM 'not_204') IS TRUE
-             ORDER BY id FOR UPDATE
-    LOOP
-        PERFORM acemq._retry_in_place(d);
-    END LOOP;
-
-    -- After a stop each message gets all its attempts again, like one that has waited in the queue.
-    UPDATE acemq.dead_letter
-    SET due_at = NULL, attempts = CASE WHEN c.stopped IS NULL THEN attempts ELSE 0 END
-    WHERE consumer_id = c.id AND lane IS NOT NULL
-      AND (kind = 'held' AND attempts > 0
-           AND (c.stopped IS NOT NULL OR due_at > clock_timestamp())) IS TRUE;
-END $$;
-COMMENT ON FUNCTION acemq._resume_held_keys IS
-    'internal: retries the dead letters that hold the keys of a consumer, and ends its retries'' delays';
-
--- The retry of a message without an ordering key is a copy in the outbox.  Only a consumer's copies
--- have properties and no `mandatory`.  One at its first attempt has only been postponed.
-CREATE OR REPLACE FUNCTION acemq._resume_copies(c acemq.consumer) RETURNS void
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
-AS $$
-DECLARE
-    first_attempt constant bytea := acemq._amqp_header('x-acemq-attempt', 'I', int4send(1));
-    ids bigint[];
-BEGIN
-    SELECT array_agg(id) INTO ids FROM acemq._on_outbox($q$
-        UPDATE acemq.outbox SET not_before = clock_timestamp()
-        WHERE not_before > now() AND retired_at IS NULL AND published_at IS NULL
-          AND (exchange = '' AND routing_key = ANY (($1 ->> 'queues')::text[])
-               AND not_before > clock_timestamp() AND attempts = 0
-               AND num_nonnulls(mandatory, ordering_key) = 0
-               AND position(decode($1 ->> 'first', 'hex') IN properties) = 0) IS TRUE
-        RETURNING id::bigint
-        $q$, jsonb_build_object('queues', (c.moving_from || c.queue)::text,
-                                'first', encode(first_attempt, 'hex'))) AS r (id bigint);
-    PERFORM acemq._outbox_note(ids, 0, 0, true);
-END $$;
-COMMENT ON FUNCTION acemq._resume_copies IS
-    'internal: ends the delays of a consumer''s retries that wait in the outbox';

@@ -31,16 +31,11 @@ COMMENT ON FUNCTION acemq._id_conflict IS
 
 -- A copy of a discarded message must not take effect after the messages that were behind it.  So the
 -- discard of a row with a lane confirms its key with this mark.  Consumers reject every message with
--- that key.  An equal copy then adds no dead letter, and another body does.
+-- that key.  It may have been sent on purpose, so it becomes a dead letter.  An equal copy holds no
+-- ordering key, because a person has already decided not to wait for it.
 CREATE OR REPLACE FUNCTION acemq._discard_mark(body bytea) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN 'discarded:' || left(encode(sha256(body), 'hex'), 40);
 COMMENT ON FUNCTION acemq._discard_mark IS 'internal: what a discard stores in claimed_by';
-
-CREATE OR REPLACE FUNCTION acemq._is_spent(mark text, type text, body bytea) RETURNS boolean
-    LANGUAGE sql STABLE
-    RETURN acemq._id_conflict(mark, type) IS NULL OR mark COLLATE "C" = acemq._discard_mark(body);
-COMMENT ON FUNCTION acemq._is_spent IS
-    'internal: whether a message whose key is confirmed with this mark has been handled or discarded';
 
 -- The first three arguments are the key's row, or null if it has none.  The verdict is one of these:
 --

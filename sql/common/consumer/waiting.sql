@@ -1,9 +1,11 @@
 -- Messages that a consumer cannot read yet, and how they go on.
 --
 -- Such a message is a row of acemq.dead_letter, or has stopped its consumer.  With either, the host
--- stores what it awaits, as one of these JSON objects:
+-- stores what it awaits.  A row that awaits something is no dead letter, whatever its kind.  What it
+-- awaits is one of these JSON objects:
 --
---   event                              the type or routing key that the consumer defers
+--   event                              the type or routing key that the consumer defers.
+--                                      _awaited_event() explains `is_duplicate`
 --   subject, version, oldest_reader    the version that it does not know.  `tried` is the id of the
 --                                      schema that the payload did not fit, if there was one
 --
@@ -24,6 +26,33 @@ BEGIN
         'tried', acemq._reading_schema(consumer, deploy, subject, version, oldest_reader)));
 END $$;
 COMMENT ON FUNCTION acemq._awaited_schema IS 'internal: what a message of an unknown version awaits';
+
+-- A deferred event belongs to a later release, whose idempotency_key may name other fields.  So the
+-- present one may take it for a duplicate of another event, and must not make it vanish.
+CREATE OR REPLACE FUNCTION acemq._may_get_another_key(c acemq.consumer, type text, routing_key text)
+    RETURNS boolean LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT (c.idempotency_key <> 'id'
+            AND (jsonb_exists(c.deferred, type) OR jsonb_exists(c.deferred, routing_key))) IS TRUE
+$$;
+COMMENT ON FUNCTION acemq._may_get_another_key IS
+    'internal: whether a message is deferred, and its idempotency key is not its id';
+
+-- Such a duplicate waits like any other message, and its `key` may expire meanwhile.  So its row
+-- remembers the verdict, which holds if the release has the same idempotency_key.
+CREATE OR REPLACE FUNCTION acemq._awaited_event(awaits jsonb, key text) RETURNS jsonb
+    LANGUAGE plpgsql
+AS $$
+BEGIN
+    IF key IS NOT NULL AND acemq._dead_letter_hold_key(key) THEN
+        IF acemq._id_conflict(acemq._key_marks(ARRAY[key]) ->> key, NULL) IS NULL THEN
+            RETURN awaits || '{"is_duplicate": true}';
+        END IF;
+    END IF;
+    RETURN awaits;
+END $$;
+COMMENT ON FUNCTION acemq._awaited_event IS
+    'internal: what a deferred message awaits, if its idempotency key is not its id';
 
 CREATE OR REPLACE FUNCTION acemq._is_readable(c acemq.consumer, awaits jsonb) RETURNS boolean
     LANGUAGE plpgsql STABLE
@@ -48,7 +77,10 @@ CREATE OR REPLACE FUNCTION acemq._release_row(c acemq.consumer, d acemq.dead_let
     LANGUAGE plpgsql
 AS $$
 BEGIN
-    IF d.expires_at IS NOT NULL THEN
+    IF jsonb_exists(d.awaits::jsonb, 'is_duplicate') AND d.key_selector = c.idempotency_key THEN
+        DELETE FROM acemq.dead_letter WHERE id = d.id;
+        RETURN;
+    ELSIF d.expires_at IS NOT NULL THEN
         d.properties := coalesce(acemq._amqp_edit_headers(d.properties, '{}', acemq._amqp_header(
             'x-acemq-expires-at', 'l', int8send((extract(epoch FROM d.expires_at) * 1000)::bigint))),
             d.properties);
@@ -78,10 +110,7 @@ BEGIN
         has_freed_key := has_freed_key OR d.lane IS NOT NULL;
         EXIT WHEN clock_timestamp() > deadline;
     END LOOP;
-    -- The new version of the row also has the receiver list its keys again.
-    UPDATE acemq.consumer
-    SET stopped = CASE WHEN stopped ->> 'cause' IS DISTINCT FROM 'held_keys' THEN stopped END
-    WHERE id = c.id AND has_freed_key;
+    PERFORM acemq._announce_held_change(c.id), acemq._note_freed_key(c.id) WHERE has_freed_key;
 END $$;
 COMMENT ON FUNCTION acemq._release_rows IS
     'internal: releases the rows of a consumer that await the same, until the deadline if there is one';

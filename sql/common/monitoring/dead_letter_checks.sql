@@ -28,12 +28,13 @@ AS $$
                           SELECT FROM acemq.dead_letter
                           WHERE CASE WHEN (kind = 'dead_lettered' AND acemq._is_refusal(error_code))
                                           IS NOT TRUE THEN consumer END = name
-                            AND kind IN ('dead_lettered', 'parked')
+                            AND kind IN ('dead_lettered', 'parked') AND num_nonnulls(awaits) = 0
                             AND NOT acemq._is_expired_step(cause, error, headers)
                           LIMIT 1000) faults)
                 ELSE (SELECT count(*) FROM (
                           SELECT FROM acemq.dead_letter
-                          WHERE consumer = name AND kind IN ('dead_lettered', 'parked') LIMIT 1000) letters)
+                          WHERE consumer = name AND kind IN ('dead_lettered', 'parked') AND awaits IS NULL
+                          LIMIT 1000) letters)
                 END AS letters
             FROM names LEFT JOIN acemq.consumer USING (name) WHERE name IS NOT NULL) counted
         $q$, VARIADIC ARRAY['dead_letter', 'consumer'])
@@ -41,8 +42,15 @@ $$;
 COMMENT ON FUNCTION acemq._dead_letter_counts IS
     'internal: for each consumer, how many of its rows in acemq.dead_letters need a person';
 
-CREATE OR REPLACE FUNCTION acemq._dead_rows_hint(consumer text, mode text, is_ordered boolean,
-                                                 is_stream boolean) RETURNS text
+-- A consumer's dead letters may include some that must never take effect, such as a declined charge.  So no
+-- hint has a statement that retries them all.
+CREATE OR REPLACE FUNCTION acemq._group_retry_hint() RETURNS text LANGUAGE sql IMMUTABLE
+    RETURN 'For each group of acemq.dead_letter_groups whose cause you have fixed, run SELECT '
+           'acemq.dead_letter_retry(id) FROM acemq.dead_letters WHERE error_group = ''THE_GROUP'' ORDER BY id;';
+COMMENT ON FUNCTION acemq._group_retry_hint IS 'internal: the advice on how to retry dead letters';
+
+CREATE OR REPLACE FUNCTION acemq._dead_rows_hint(mode text, is_ordered boolean, is_stream boolean)
+    RETURNS text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT 'See their errors in acemq.dead_letters, and fix the cause.  ' || CASE
@@ -57,8 +65,7 @@ AS $$
             CASE WHEN mode IS NULL THEN 'Their consumer was removed, so a retry needs it or a successor.  ' END,
             'Remove those that must not take effect with acemq.dead_letter_discard()',
             CASE WHEN is_ordered THEN ', such as one that a later message of its key has replaced' END,
-            '.  Then run SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters WHERE consumer = ',
-            acemq._literal(consumer), ' ORDER BY id;') END
+            '.  ', acemq._group_retry_hint()) END
 $$;
 COMMENT ON FUNCTION acemq._dead_rows_hint IS 'internal: the advice for dead letters in the table';
 
@@ -103,7 +110,8 @@ AS $$
             THEN 'An application gets a replayed message with the queue''s name as routing key; if it '
                  'dispatches on the key, see docs/reference/messages.md#what-is-sent-again.  Otherwise'
             ELSE 'Then' END,
-            ' run SELECT * FROM acemq.replay(%1$s%2$s);'),
+            ', for each error that you have fixed, run SELECT * FROM acemq.replay(%1$s%2$s, '
+            'error_like => ''%%THE_ERROR%%'');'),
             acemq._literal(queue), ', routing_key => ' || acemq._literal(acemq._replay_target(queue))) END
     -- only_serves is null if no SQL consumer reads the queue.
     FROM (SELECT bool_and(mode = 'serve') FILTER (WHERE $1 IN (c.queue || '.dlq', c.queue || '.parked')),
@@ -124,16 +132,16 @@ BEGIN
         RETURN;
     END IF;
     RETURN QUERY
-    WITH waiting (finding, consumer, rows_hint, queue, letters) AS (
+    WITH waiting (finding, rows_hint, queue, letters) AS (
         SELECT format('consumer "%s" has %s%s in acemq.dead_letters',
                       name, CASE WHEN letters = 1000 THEN 'at least ' END, letters),
-               name, acemq._dead_rows_hint(name, mode, ordered_by IS NOT NULL, stream_offset IS NOT NULL),
+               acemq._dead_rows_hint(mode, ordered_by IS NOT NULL, stream_offset IS NOT NULL),
                NULL, letters
         FROM jsonb_to_recordset(counts)
              AS (name text, mode text, ordered_by text, stream_offset text, letters integer)
         WHERE letters > 0
         UNION ALL
-        SELECT format('queue "%s" holds %s', queue, max(value)), NULL, NULL, queue, max(value)
+        SELECT format('queue "%s" holds %s', queue, max(value)), NULL, queue, max(value)
         FROM acemq._queue_metrics(), jsonb_extract_path_text(labels, 'queue') AS queue
         WHERE queue ~ '.[.](dlq|parked)$' AND value > 0
         GROUP BY queue HAVING NOT bool_or(name = 'acemq.queue.refused.messages')),
@@ -141,8 +149,7 @@ BEGIN
     SELECT 'dead letters', count(*) = 0,
            acemq._findings_in('acemq.dead_letters and acemq.queues', count(*),
                               'with dead or parked messages', (SELECT finding FROM worst)),
-           (SELECT CASE WHEN consumer IS NULL THEN acemq._dead_queue_hint(queue)
-                        ELSE acemq._with_release_hint(consumer, rows_hint) END FROM worst)
+           (SELECT coalesce(rows_hint, acemq._dead_queue_hint(queue)) FROM worst)
     FROM waiting;
 END $$;
 COMMENT ON FUNCTION acemq._check_dead_letters IS 'internal: checks that no dead or parked message waits';

@@ -86,14 +86,15 @@ COMMENT ON FUNCTION acemq._find_in_outbox IS 'internal: the rows of find_message
 CREATE OR REPLACE FUNCTION acemq._find_dead_letters(id text, ids text[]) RETURNS SETOF acemq._finding
     LANGUAGE sql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
-    SELECT d.message_id, kind, failed_at, 'consumer ' || consumer,
-           CASE WHEN kind = 'held' THEN concat_ws('; ',
-                    format('held message %s of the key "%s"', d.id, ordering_key), 'due at ' || due_at, error)
+    SELECT d.message_id, state, failed_at, 'consumer ' || consumer,
+           CASE WHEN state = 'held' THEN concat_ws('; ',
+                    concat('held message ', d.id, ' of the key "' || ordering_key || '"'),
+                    'due at ' || due_at, CASE WHEN awaits IS NOT NULL THEN 'it waits for a release' END, error)
                 WHEN lane IS NOT NULL
                 THEN format('dead letter %s holds the key "%s": %s', d.id, ordering_key, error)
                 ELSE format('dead letter %s: %s', d.id, error) END,
-           consumer, ordering_key, NULL, CASE kind WHEN 'held' THEN 'held_messages' ELSE 'dead_letters' END, d.id
-    FROM acemq.dead_letter d
+           consumer, ordering_key, NULL, CASE state WHEN 'held' THEN 'held_messages' ELSE 'dead_letters' END, d.id
+    FROM acemq.dead_letter d, LATERAL (SELECT CASE WHEN awaits IS NULL THEN kind ELSE 'held' END) AS s (state)
     WHERE kind <> 'retried' AND d.id = ANY (ARRAY(
         (SELECT r.id FROM acemq.dead_letter r WHERE message_id = ANY ($2 || $1) LIMIT 10001)
         UNION ALL

@@ -52,6 +52,7 @@ DECLARE
     held_lanes bigint[] := ARRAY[]::bigint[];
     cause text;
     policy record;
+    is_spent boolean;
     failures integer := 0;
 BEGIN
     FOREACH m IN ARRAY messages LOOP
@@ -83,10 +84,12 @@ BEGIN
         ELSE
             policy := acemq._test_policy(c, m, lane, cause);
             failures := failures + policy.counts::integer;
-            EXIT WHEN policy.counts AND failures >= c.stop_after;
-            -- A message that has had its turn leaves no dead letter.
-            IF policy.holds_key
-               AND (stored.is_confirmed AND acemq._is_spent(stored.mark, key_type, m.body)) IS NOT TRUE THEN
+            EXIT WHEN policy.counts AND (policy.awaits_release OR failures >= c.stop_after);
+            -- As in _dead_letter_add(), a duplicate and the copy of a discarded message hold no key.
+            is_spent := CASE WHEN cause = 'deferred'
+                             THEN c.idempotency_key = 'id' AND acemq._id_conflict(stored.mark, key_type) IS NULL
+                             ELSE stored.mark = acemq._discard_mark(m.body) END;
+            IF policy.holds_key AND (stored.is_confirmed AND is_spent) IS NOT TRUE THEN
                 held_lanes := held_lanes || lane;
             END IF;
         END IF;

@@ -346,8 +346,9 @@ COMMENT ON FUNCTION acemq._test_stop IS 'internal: stops the consumer of a queue
 -- core/verdict/verdict.c, for test_drain() and test_requests().
 --
 --   counts           it counts toward stop_after, which is 1 under "on_error": "hold"
---   holds_key        its dead letter keeps the later messages of its lane waiting
---   awaits_release   its dead letter goes on by itself once the consumer can read it
+--   holds_key        its row keeps the later messages of its lane waiting
+--   awaits_release   it is no dead letter, and is delivered again once the consumer can read it.
+--                    If it counts too, it stops the consumer at once
 CREATE OR REPLACE FUNCTION acemq._test_policy(
     c acemq.consumer, m acemq.message, lane bigint, cause text,
     OUT counts boolean, OUT holds_key boolean, OUT awaits_release boolean)
@@ -359,12 +360,11 @@ DECLARE
     has_order constant boolean := c.ordered_by IS NOT NULL AND acemq._test_asks_no_order(c, m) IS NOT TRUE;
     must_be_waited_for constant boolean := (c.on_error = 'hold') IS TRUE AND has_order AND NOT is_request_of_saga;
 BEGIN
-    holds_key := must_be_waited_for AND (lane <> -1) IS TRUE;  -- that of an unknown key
+    awaits_release := cause IN ('unknown_version', 'deferred') AND c.mode <> 'serve' AND NOT is_request_of_saga;
+    holds_key := (must_be_waited_for OR awaits_release) AND (lane <> -1) IS TRUE;  -- that of an unknown key
     -- A person has already decided about the original of a discarded message.
-    counts := cause <> 'discarded' AND ((c.on_error = 'stop') IS TRUE OR must_be_waited_for AND NOT holds_key);
-    awaits_release := cause IN ('unknown_version', 'deferred') AND c.mode <> 'serve'
-                      AND c.stream_offset IS NULL AND NOT is_request_of_saga
-                      AND (NOT has_order OR holds_key);
+    counts := cause <> 'discarded' AND ((c.on_error = 'stop') IS TRUE OR must_be_waited_for AND NOT holds_key)
+              OR awaits_release AND c.stream_offset IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION acemq._test_policy IS 'internal: what follows the last failure of a message';
 
@@ -417,12 +417,13 @@ BEGIN
     error := concat_ws(': ', heading, reason);
     IF heading IS NOT NULL THEN
         SELECT * INTO counts, holds, awaits_release FROM acemq._test_policy(c, m, lane, cause);
-        stops := counts AND coalesce(c.drain_failures, 0) + 1 >= c.stop_after;
+        stops := counts AND (awaits_release OR coalesce(c.drain_failures, 0) + 1 >= c.stop_after);
         UPDATE acemq.consumer SET drain_failures = coalesce(drain_failures, 0) + 1
         WHERE name = c.name AND counts AND NOT stops;
     END IF;
     outcome := CASE WHEN verdict = 'stop' OR stops THEN 'stopped'
                     WHEN heading IS NULL AND verdict <> 'skip' THEN CASE verdict WHEN 'retry' THEN 'retried' ELSE 'postponed' END
+                    WHEN awaits_release THEN 'postponed'
                     WHEN c.on_error = 'skip' THEN 'skipped'
                     WHEN verdict = 'park' THEN 'parked'
                     WHEN verdict = 'reject' OR c.mode = 'serve' THEN 'rejected'
@@ -436,7 +437,11 @@ BEGIN
     IF outcome = 'stopped' THEN
         seconds := 1e-6;
     END IF;
-    IF outcome IN ('retried', 'postponed') AND lane IS NOT NULL OR outcome = 'stopped' AND stands_for.id IS NOT NULL THEN
+    IF awaits_release AND NOT stops THEN
+        PERFORM acemq._test_set_aside(row_id, c, m, false, error, code, CASE WHEN holds THEN lane END,
+                                      jsonb_build_object('cause', cause, 'awaits', awaits));
+        RETURN;
+    ELSIF outcome IN ('retried', 'postponed') AND lane IS NOT NULL OR outcome = 'stopped' AND stands_for.id IS NOT NULL THEN
         PERFORM acemq._test_delay(row_id, c, m, (outcome = 'retried')::integer,
                                   present + make_interval(secs => nullif(seconds, 0)), reason, code);
         RETURN;
@@ -451,7 +456,7 @@ BEGIN
     END IF;
     IF outcome <> 'skipped' THEN
         PERFORM acemq._test_set_aside(row_id, c, m, verdict = 'park', error, code, CASE WHEN holds THEN lane END,
-                                      jsonb_build_object('cause', cause, 'awaits', CASE WHEN awaits_release THEN awaits END));
+                                      jsonb_build_object('cause', cause));
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._test_fail IS 'internal: follows the consumer''s policy for a message whose work was rolled back';

@@ -70,7 +70,7 @@ CREATE INDEX dead_letter_correlation_id ON acemq.dead_letter (pg_catalog.left(co
 
 -- The metrics and the doctor count this small index instead of the table.  A deploy finds the rows
 -- that a successor inherits.
-CREATE INDEX dead_letter_consumer ON acemq.dead_letter (consumer, queue, kind);
+CREATE INDEX dead_letter_consumer ON acemq.dead_letter (consumer, queue, kind, awaits);
 
 -- _dead_letter_add() and _dead_letter_settle() find the row of a message that is delivered again.
 CREATE INDEX dead_letter_key ON acemq.dead_letter (key) WHERE key IS NOT NULL;
@@ -98,15 +98,15 @@ CREATE INDEX dead_letter_taken ON acemq.dead_letter (consumer_id) WHERE taken_un
 
 -- _held_keys() and _resume_held_keys() find the dead letters that hold a key.  With "lane IS NOT
 -- NULL" the planner could take the index of all held messages for such a query.
-CREATE INDEX dead_letter_holder ON acemq.dead_letter (consumer_id, id)
+CREATE INDEX dead_letter_holder ON acemq.dead_letter (consumer_id, id) INCLUDE (lane, awaits)
     WHERE kind <> 'held' AND pg_catalog.num_nonnulls(lane) = 1;
 
 -- For _purge_dead_letters(), which never deletes a row with a lane.
 CREATE INDEX dead_letter_failed_at ON acemq.dead_letter (failed_at) WHERE lane IS NULL;
 
 -- For the doctor's check "postponed keys".
-CREATE INDEX dead_letter_long_postponed ON acemq.dead_letter (postponed_since)
-    WHERE postponed_at - postponed_since > interval '1 day';
+CREATE INDEX dead_letter_long_postponed ON acemq.dead_letter (consumer_id, postponed_since)
+    WHERE postponed_at - postponed_since >= interval '5 minutes';
 
 -- _release_rows() finds the messages that wait for a release.  Many rows await the same, and an
 -- index stores an equal text only once.
@@ -116,7 +116,7 @@ CREATE INDEX dead_letter_awaits ON acemq.dead_letter (consumer_id, awaits) WHERE
 -- counting does not visit the table.
 CREATE INDEX dead_letter_error_group ON acemq.dead_letter (error_group, id)
     INCLUDE (consumer_id, run_as, consumer, lane, failed_at)
-    WHERE error_group IS NOT NULL AND kind IN ('dead_lettered', 'parked');
+    WHERE error_group IS NOT NULL AND kind IN ('dead_lettered', 'parked') AND awaits IS NULL;
 
 -- The same for the rows without a stored group.  The expression is that of old_error_group in the
 -- view _described_dead_letter.  It is never null, but the predicate's last condition keeps the index
