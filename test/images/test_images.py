@@ -190,9 +190,10 @@ def test_cnpg_image_brings_all_that_a_bare_server_needs(images, broker):
 def test_compose_file_is_valid_and_opens_loopback_ports_only():
     has_plugin = subprocess.run("docker compose version", shell=True, capture_output=True).returncode == 0
     compose = ["docker", "compose"] if has_plugin else ["docker-compose"]
-    services = load_yaml(output_of(*compose, "--file", TOP / "compose.yaml", "config"))[0]["services"]
-    ports = [port for service in services.values() for port in service["ports"]]
-    assert len(ports) == 3 and all("127.0.0.1" in json.dumps(port) for port in ports)
+    config = output_of(*compose, "--file", TOP / "compose.yaml", "--profile=plain", "config")
+    services = load_yaml(config)[0]["services"]
+    ports = [port for service in services.values() for port in service.get("ports", [])]
+    assert len(ports) == 6 and all("127.0.0.1" in json.dumps(port) for port in ports)
     url = urllib.parse.urlsplit(services["postgres"]["environment"]["ACEMQ_URL"])
     login = services[url.hostname]["environment"]
     assert (url.username, url.password) == (login["RABBITMQ_DEFAULT_USER"], login["RABBITMQ_DEFAULT_PASS"])

@@ -10,12 +10,23 @@ import secrets
 import shutil
 import signal
 import ssl
+import sys
+import urllib.parse
 
 import pytest
 
+import managed
 import processes
 from checks import await_until
+from cluster import Cluster
 from containers import TOP
+from rabbit import Broker
+
+sys.path.insert(0, str(TOP / "test/docs"))
+
+from page_runner import creates_extension, run_block  # noqa: E402
+from pages import blocks_for  # noqa: E402
+from psql import Psql  # noqa: E402
 
 pytestmark = [pytest.mark.long_only, pytest.mark.timeout(900),
               pytest.mark.skipif(not shutil.which("micromamba"), reason="needs micromamba")]
@@ -42,6 +53,51 @@ def test_the_workflows(tools, checker):
 def test_the_compose_file(tools):
     warnings = processes.run_as(None, [str(tools / "docker-compose"), "--file=compose.yaml", "config", "--quiet"], TOP)
     assert warnings == ""
+
+
+def compose_services(tools: pathlib.Path, *names: str) -> dict[str, dict]:
+    """The services that "docker compose up" starts, if it is given these names."""
+    command = [str(tools / "docker-compose"), "--file=compose.yaml", "config", "--format=json", *names]
+    return json.loads(processes.run_as(None, command, TOP))["services"]
+
+
+def test_each_install_of_the_compose_file_has_servers_of_its_own(tools: pathlib.Path) -> None:
+    extension, plain = compose_services(tools), compose_services(tools, "relay")
+    assert set(extension) == {"postgres", "rabbitmq"} and not set(extension) & set(plain)
+    ports = [port for service in (extension | plain).values() for port in service.get("ports", [])]
+    assert len({port["published"] for port in ports}) == len(ports)
+    assert {port["host_ip"] for port in ports} == {"127.0.0.1"}
+
+    relay = plain["relay"]
+    database, broker = (urllib.parse.urlsplit(relay["environment"][name])
+                        for name in ("ACEMQ_DATABASE_URL", "ACEMQ_URL"))
+    server, login = plain[database.hostname], plain[broker.hostname]["environment"]
+    assert (database.username, database.password) == ("postgres", server["environment"]["POSTGRES_PASSWORD"])
+    assert (broker.username, broker.password) == (login["RABBITMQ_DEFAULT_USER"], login["RABBITMQ_DEFAULT_PASS"])
+    dockerfile = (TOP / "Dockerfile").read_text(encoding="utf-8")
+    assert f" AS {relay['build']['target']}\n" in dockerfile
+    assert server["image"] == "postgres:" + re.search(r"PG_MAJOR=(\d+)", dockerfile)[1]
+
+
+@pytest.mark.plain_only("the profile is for that install")
+def test_the_commands_of_the_plain_profile_run_the_readme(tools: pathlib.Path, bare_cluster: Cluster, broker: Broker,
+                                                          tmp_path: pathlib.Path) -> None:
+    """They run on this machine, with a directory in place of the volume."""
+    services = compose_services(tools, "relay")
+    (written,), (read,) = services["plain-script"]["volumes"], services["plain-postgres"]["volumes"]
+    assert (read["source"], read["target"]) == (written["source"], "/docker-entrypoint-initdb.d")
+    command = [word.replace(written["target"], str(tmp_path)) for word in services["plain-script"]["entrypoint"]]
+    processes.run_as(None, command, env={"PATH": os.path.dirname(managed.program()) + ":" + os.defpath})
+
+    readme = TOP / "README.md"
+    with bare_cluster.database("compose", extensions=()) as db, contextlib.closing(Psql(db)) as session:
+        (script,) = tmp_path.glob("*.sql")
+        session.run(f"\\set ON_ERROR_STOP on\n\\i {script}\n\\unset ON_ERROR_STOP")
+        with managed.Relay(db, broker.vhost(), PGUSER="postgres"):
+            for block in blocks_for(readme, "plain"):
+                if not creates_extension(block):
+                    run_block(session, readme, block, "\n".join(block.lines))
+        assert db.sql("SELECT order_id FROM invoices") == [(1,)]
 
 
 @pytest.fixture
