@@ -176,5 +176,4 @@ class Shop(Database):
     def right_results(self):
         right = {"invoices": list(range(1, ORDERS + 1)), "mails": ORDERS, "dead letters": 0}
         runs = dict.fromkeys(["complete", "compensated: card declined", "compensated: duplicate key"], ORDERS)
-        return right if self.is_plain else {**right, "mails": 2 * ORDERS, "dead letters": ORDERS, "runs": runs,
-                                            "reservations": ORDERS}
+        return right if self.is_plain else {**right, "mails": 2 * ORDERS, "runs": runs, "reservations": ORDERS}

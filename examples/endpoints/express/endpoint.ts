@@ -18,7 +18,7 @@ export interface Message {
 /** Only its work on this client commits with the message's key. */
 export type Handler = (tx: PoolClient, message: Message) => Promise<void>;
 
-/** A handler throws this to make its message a dead letter at once. */
+/** Makes a dead letter at once. Use it for a bad message, not for a business outcome. */
 export class Rejected extends Error {}
 
 /** The message comes again after the delay, and loses no attempt. */

@@ -23,7 +23,7 @@ logger = logging.getLogger(__name__)
 
 
 class Rejected(Exception):
-    """A handler raises this to make its message a dead letter at once."""
+    """Makes a dead letter at once. Use it for a bad message, not for a business outcome."""
 
 
 class Later(Exception):

@@ -38,6 +38,7 @@ type Message struct {
 type Handler func(ctx context.Context, tx pgx.Tx, message Message) error
 
 // ErrRejected, wrapped in a handler's error, makes the message a dead letter at once.
+// Use it for a bad message, not for a business outcome.
 var ErrRejected = errors.New("rejected")
 
 // Unavailable is a handler's error when something that all messages need is down or busy.

@@ -9,7 +9,7 @@ namespace Acemq;
 
 const MAX_BYTES = 32 << 20;
 
-/** A handler throws this to make its message a dead letter at once. */
+/** Makes a dead letter at once. Use it for a bad message, not for a business outcome. */
 final class Rejected extends \RuntimeException
 {
 }

@@ -3,7 +3,7 @@
 # Takes the messages that acemq-relay posts, and handles each once. A subclass defines consumer and handle.
 # As a Metal controller it has no CSRF check and no login, and does not parse or log the body.
 class EndpointController < ActionController::Metal
-  # A handler raises this to make its message a dead letter at once.
+  # Makes a dead letter at once. Use it for a bad message, not for a business outcome.
   class Rejected < StandardError; end
 
   # The message comes again after the delay, which is a duration or a number of seconds, and loses no attempt.

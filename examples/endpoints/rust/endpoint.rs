@@ -32,7 +32,7 @@ pub struct Message {
 #[derive(Debug)]
 #[allow(dead_code, reason = "a handler need not use them all")]
 pub enum Refusal {
-    /// The message becomes a dead letter at once.
+    /// Makes a dead letter at once. Use it for a bad message, not for a business outcome.
     Rejected(String),
     /// Something that all messages need is down or busy.
     /// This message comes again after the delay, and loses no attempt.

@@ -47,7 +47,7 @@ public class Endpoint {
     public record Message(String consumer, String key, String id, String type, int version,
                           @JsonProperty("correlation_id") String correlationId, JsonNode payload) {}
 
-    /** A handler throws this to make its message a dead letter at once. */
+    /** Makes a dead letter at once. Use it for a bad message, not for a business outcome. */
     public static class Rejected extends RuntimeException {
         private static final long serialVersionUID = 1L;
 

@@ -4,7 +4,7 @@ declare(strict_types=1);
 
 namespace App\Controller;
 
-/** A handler throws this to make its message a dead letter at once. */
+/** Makes a dead letter at once. Use it for a bad message, not for a business outcome. */
 final class Rejected extends \RuntimeException
 {
 }

@@ -14,7 +14,7 @@ DECLARE
     cart jsonb := data -> 'cart';
 BEGIN
     IF data ->> 'paid' IS DISTINCT FROM 'true' THEN
-        RAISE 'not paid';
+        RAISE '%', coalesce(data ->> 'reason', 'not paid');  -- the saga compensates its steps
     END IF;
     PERFORM place_order((cart ->> 'id')::bigint, cart ->> 'customer', (cart ->> 'total')::numeric,
                         cart ->> 'currency');

@@ -1,9 +1,10 @@
 -- A stand-in for the service that answers the saga's requests.
 
+-- A declined card is an answer. An error would leave a dead letter, whose retry could charge it.
 CREATE FUNCTION charge_card(data jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
 BEGIN
     IF ((data -> 'cart' ->> 'total')::numeric BETWEEN 0 AND 100) IS NOT TRUE THEN
-        RAISE 'card declined';
+        RETURN '{"paid": false, "reason": "card declined"}';
     END IF;
     RETURN '{"paid": true}';
 END $$;
