@@ -18,6 +18,12 @@ HEADERS = [*BILLING, "declare_exchange('by', 'headers')"]
 DEFER = "consumer_defer('billing', 'paid')"
 ODD = "E'it''s\\012\\077'"
 
+
+def archive(*keys: str, queue: str = "archive") -> list[str]:
+    """The calls for a queue that an application reads."""
+    return service(queue, keys=keys)[:-1]
+
+
 # id: (the newer file, the older one, the lines for a rollback, those if it is meant)
 OMISSIONS = {
     "an event": (BOTH_KEYS, BILLING, ["bind('a', 'orders', 'paid')", DEFER], [unbind("a", "paid")]),
@@ -51,6 +57,13 @@ HARMLESS = {
     "a split": (BOTH_KEYS, BILLING + unordered("b", "payments", ["paid"], "other", idempotency_scope="billing")),
     "a merge": (BILLING + service("b", "payments", ["paid"], idempotency_scope="billing"),
                 unordered("a", keys=["placed", "paid"])),
+    "a way through another exchange": (BOTH_KEYS, [*HUB, "bind_exchange('hub', 'orders', '*')"]),
+    "a split with a wider key": (
+        BOTH_KEYS, BILLING + unordered("b", "payments", ["*"], idempotency_scope="billing")),
+    "a merge with a wider key": (BILLING + service("b", "payments", ["paid"], idempotency_scope="billing"),
+                                 unordered("a", keys=["*"])),
+    "a split between applications": (archive("placed", "paid"), archive("placed") + archive("paid", queue="b")),
+    "a merge of applications": (archive("placed") + archive("paid", queue="b"), archive("placed", "paid")),
     "an empty file": (BOTH_KEYS, [])}
 
 
@@ -86,6 +99,20 @@ def test_a_binding_whose_messages_still_arrive_is_not_missed(db):
         db.sql("BEGIN")
         deploy(db, *first)
         assert deploy(db, *second)
+        db.sql("ROLLBACK")
+
+
+def test_another_queue_that_gets_more_messages_does_not_replace_a_binding(db):
+    wider_audit = service("b", "audit", ["#"], "other")
+    for newer, older in [(BOTH_KEYS + archive("placed"), BILLING + archive("#")),
+                         (BOTH_KEYS + archive("placed"), BILLING + archive("placed", "paid")),
+                         (BOTH_KEYS, BILLING + archive("*")),
+                         (BOTH_KEYS + AUDIT, BILLING + wider_audit),
+                         (BOTH_KEYS, [*BILLING, "declare_exchange('hub')", "bind_exchange('hub', 'orders', '#')"]),
+                         (archive("paid", queue="a") + AUDIT, archive(queue="a") + wider_audit)]:
+        db.sql("BEGIN")
+        deploy(db, *newer)
+        assert "bind('a', 'orders', 'paid')" in lines_for(db, ROLLBACK, *older), older
         db.sql("ROLLBACK")
 
 

@@ -147,9 +147,10 @@ def test_page(install_cluster, virtual_host, settings, page, install):
 def test_what_is_not_run():
     """No SQL hides behind another word, and little is left out."""
     left_out = []
-    # by the tiers managed, frameworks and scaling, and by test_recipe_page.py
+    # by the tiers managed, deploy, frameworks and scaling, and by test_recipe_page.py
     run_elsewhere = ("own-relay", "frameworks", "scaling")
-    tested_elsewhere = ("UPDATE acemq.settings SET max_attempts", "cron.schedule", "acemq_plain")
+    tested_elsewhere = ("UPDATE acemq.settings SET max_attempts", "cron.schedule", "acemq_plain",
+                        "consumer_defer('refunds'")
     for page in (page for page in PAGES if page.stem not in run_elsewhere and not has_own_test(page)):
         run = {block.line for install in ("extension", "plain") for block in blocks_for(page, install)}
         for block in blocks(page):
