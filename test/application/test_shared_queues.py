@@ -50,9 +50,9 @@ def test_the_log_and_both_doctors_name_the_other_database(db, cluster, relay_set
 def test_another_virtual_host_another_queue_and_a_stream_are_fine(db, cluster, broker, relay_settings):
     mark = cluster.log_mark()
     db.vhost.declare("events", x_queue_type="stream")
-    consume(db)
+    consume(db, ordered_by="none")
     consume(db, queue="events", declare=False, stream_offset="first")
-    call(db, "consumer_create", "again", "q", "handle_q")
+    call(db, "consumer_create", "again", "q", "handle_q", ordered_by="none")
     await_consumer(db, "again", state="consuming")
     with second_database(cluster, db.vhost, relay_settings(db.vhost)) as second:
         consume(second, queue="other")

@@ -116,7 +116,8 @@ def idle(stage: Stage) -> Iterator[dict]:
     with services(stage) as sides:
         yield compared("An idle minute of one relay with one consumer", [60 * rate for rate in idle_rates(sides)])
         for side in sides:
-            side.database.sql("SELECT acemq.consumer_define('c' || n, 'in', 'handle', %s)"
+            side.database.sql("SELECT acemq.declare_queue('in' || n),"
+                              " acemq.consumer_define('c' || n, 'in' || n, 'handle', %s)"
                               " FROM generate_series(2, 20) n", (json.dumps(consume.GUIDE),))
         time.sleep(10)  # they subscribe, and are reported
         yield compared("The same with 20 consumers", [60 * rate for rate in idle_rates(sides)])

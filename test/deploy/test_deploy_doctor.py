@@ -106,7 +106,7 @@ def test_the_backlog_of_a_paused_consumer_after_a_deploy(clocked, release, is_ro
 def test_two_handlers_on_one_queue(db):
     handler(db)
     handler(db, name="other")
-    deploy(db, *service("q"), "consumer_define('helper', 'q', 'handle')")
+    deploy(db, *unordered("q"), *unordered("q", "helper"))
     assert finding(db, "competing consumers") is None
     call(db, "consumer_define", "old 'one'", "elsewhere", "other")
     db.sql("UPDATE acemq.consumer SET queue = 'q'")  # as an earlier release has accepted it
@@ -167,7 +167,7 @@ def test_topology_wait_fails_after_a_deploy_that_the_broker_refuses(db):
 @pytest.mark.parametrize("change", [
     pytest.param(script(*unordered("q", "new", idempotency_scope="old")), id="renamed"),
     pytest.param(script(*unordered("q", "stays")), id="one of two removed"),
-    pytest.param("SELECT acemq.consumer_drop('old'), acemq.consumer_define('new', 'q', 'handle')",
+    pytest.param("SELECT acemq.consumer_drop('old'), acemq.consumer_create('new', 'q', 'handle', ordered_by => 'none')",
                  id="replaced by hand")])
 @pytest.mark.long_only
 def test_the_subscriptions_of_a_removed_consumer_are_not_another_client(db, change):

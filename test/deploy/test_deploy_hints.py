@@ -49,8 +49,9 @@ def test_a_hint_after_a_deploy(db, incident, change, course):
             await_consumer(db, db.value("SELECT name FROM acemq.consumers"),
                            **({"state": "stopped"} if incident == "stop" else {"dead_lettered": failed}))
     if incident == "competitor":
-        db.sql("""SELECT acemq.consumer_define('stray', queue, handler::regproc) FROM acemq.consumers;
-                  UPDATE acemq.consumer SET handler = 'public.steal', takes_message = false WHERE name = 'stray'""")
+        db.sql("""SELECT acemq.consumer_define('stray', 'elsewhere', 'steal');
+                  UPDATE acemq.consumer SET queue = (SELECT queue FROM acemq.consumer WHERE name <> 'stray')
+                  WHERE name = 'stray'""")
 
     check, text = {"stop": ("consumers", "stopped"), "competitor": ("competing consumers", "")}.get(
         incident, ("dead letters", ""))

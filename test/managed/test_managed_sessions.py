@@ -319,7 +319,9 @@ def test_handlers_follow_the_writer_through_poolers_that_remember_its_former_rol
 @pytest.mark.long_only
 def test_idle_consumers_cause_little_traffic_and_stay_reported(plain, vhost):
     define(plain, vhost)
-    plain.sql("SELECT acemq.consumer_define('c' || n, 'q', 'handle', %s) FROM generate_series(1, 19) n",
+    for number in range(1, 20):
+        vhost.declare(f"q{number}")
+    plain.sql("SELECT acemq.consumer_define('c' || n, 'q' || n, 'handle', %s) FROM generate_series(1, 19) n",
               (json.dumps({"run_as": OPERATOR, "dead_letters": "table"}),))
     consuming = "SELECT count(*) = 20 FROM acemq.consumers WHERE state = 'consuming'"
     with SlowLink(plain.cluster) as link, relay(plain, PGHOST=link.sockets):

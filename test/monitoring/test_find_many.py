@@ -9,7 +9,8 @@ def test_memory_does_not_grow_with_matches_times_consumers(db, long_run):
     db.sql("""BEGIN;
               SELECT acemq.relay_pause();
               CREATE FUNCTION handle(jsonb) RETURNS void LANGUAGE sql AS '';
-              SELECT acemq.consumer_create('c' || n, 'q', 'handle'), acemq.consumer_pause('c' || n)
+              SELECT acemq.consumer_create('c' || n, 'q', 'handle', ordered_by => 'none'),
+                     acemq.consumer_pause('c' || n)
               FROM generate_series(1, 256) n;
               INSERT INTO acemq.idempotency SELECT format('c%%s:m%%s', n, n), 'CONFIRMED', NULL, now(), 'infinity'
               FROM generate_series(1, 256) n;

@@ -122,7 +122,10 @@ def test_a_single_active_consumer_hands_over_in_order(db):
     db.vhost.declare("q", x_queue_type="quorum", x_single_active_consumer=True)
     function = handler(db, "PERFORM pg_sleep(0.005);")
     for name in "ab":
-        call(db, "consumer_create", name, "q", function, ordered_by="routing_key", idempotency_key="none")
+        # As 4.0.0 has accepted it.
+        db.sql("""SELECT acemq.consumer_create(%s, 'unused', %s, ordered_by => 'routing_key',
+                                               idempotency_key => 'none');
+                  UPDATE acemq.consumer SET queue = 'q' WHERE queue = 'unused'""", (name, function))
         await_consumer(db, name, state="consuming")
     for turn, name in enumerate("ab" * 5):
         publish_numbers(db, range(turn * 60, turn * 60 + 60))

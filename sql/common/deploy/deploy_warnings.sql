@@ -365,6 +365,20 @@ $$;
 COMMENT ON FUNCTION acemq._warn_of_new_readers IS
     'internal: warns of a consumer that gets the messages of a removed one, but not its state';
 
+-- A predecessor that an earlier deploy has removed does not count.
+CREATE OR REPLACE FUNCTION acemq._replaced_definitions(deploy text, successions jsonb) RETURNS jsonb
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    WITH item AS MATERIALIZED (
+        SELECT name, before FROM acemq.deploy_item i WHERE i.deploy = $1 AND kind = 'consumer')
+    SELECT jsonb_object_agg(name, ARRAY(
+        SELECT old FROM jsonb_array_elements(successions -> name -> 'was') old
+        WHERE old ->> 'name' IN (SELECT name FROM item WHERE before IS NOT NULL)))
+    FROM item
+$$;
+COMMENT ON FUNCTION acemq._replaced_definitions IS
+    'internal: for each consumer of the open deploy, the definitions whose place it takes';
+
 CREATE OR REPLACE FUNCTION acemq._warn_of_changes(deploy text, successions jsonb) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off SET enable_seqscan = on
 AS $$
@@ -372,6 +386,7 @@ BEGIN
     PERFORM acemq._consumer_check_rivals(c, jsonb_populate_record(NULL::acemq.consumer, i.before))
     FROM acemq.deploy_item i JOIN acemq.consumer c USING (name)
     WHERE i.deploy = $1 AND i.kind = 'consumer' ORDER BY i.before IS NOT NULL, name;
+    PERFORM acemq._consumer_check_order(acemq._replaced_definitions(deploy, successions));
     PERFORM acemq._warn_of_splits(deploy, successions),
             acemq._warn_of_waiting_messages(deploy, successions),
             acemq._warn_of_new_readers(deploy, successions),

@@ -67,17 +67,21 @@ BEGIN
 
     -- Every reader of a stream gets all its messages.  A consumer that no deploy names is the likely leftover.
     RETURN QUERY SELECT 'competing consumers', count(*) = 0,
-        acemq._findings_in('acemq.consumers', count(*), 'read by different handlers',
+        acemq._findings_in('acemq.consumers', count(*), 'read by different handlers, or out of order',
                              (array_agg(format('queue "%s" has the consumers "%s"', queue, array_to_string(names, '", "'))
                                         ORDER BY cardinality(names) DESC, queue))[1]),
-        format('Each gets only some of the messages.  If all need every message, give each its own queue.  Otherwise remove '
-               'the one that is left over, for example with %s',
+        format('Each gets only some of the messages, and passes the keys that the others hold.  If all need '
+               'every message, give each its own queue.  If they share the work, keep one and raise its '
+               '"concurrency", or give all "ordered_by": "none".  Otherwise remove the one that is left '
+               'over, for example with %s',
                acemq._statement('consumer_drop', acemq._literal((array_agg(names[1] ORDER BY cardinality(names) DESC, queue))[1])))
     FROM (SELECT queue, array_agg(name ORDER BY deploy IS NOT NULL, name) AS names
           FROM jsonb_to_recordset(acemq._rows_now('consumer'))
-               AS (name text, queue text, handler text, paused boolean, stream_offset text, deploy text)
+               AS (name text, queue text, handler text, paused boolean, stream_offset text, deploy text,
+                   ordered_by text)
           WHERE NOT paused AND stream_offset IS NULL
-          GROUP BY queue HAVING count(DISTINCT handler) > 1) shared;
+          GROUP BY queue
+          HAVING count(DISTINCT handler) > 1 OR count(*) > 1 AND count(ordered_by) > 0) shared;
 
     RETURN QUERY SELECT * FROM acemq._check_deploys();
 END
