@@ -124,12 +124,13 @@ static bool
 try_to_assign(Backlog *backlog, Delivery *delivery, Borrower *borrower, JobStamp stamp, StepClock *clock)
 {
 	bool follows = delivery->key != NULL && delivery->key->pass == backlog->pass;
+	int followers = delivery->key != NULL ? delivery->key->deliveries - 1 : 0;
 	HandlerProcess *process;
 
 	if (borrower->pause_us > 0 &&
 	    !step_reached(clock, Max(backlog->assigned_at + borrower->pause_us, borrower->rest_until)))
 		return false;
-	process = follows ? delivery->key->process : pool_choose(borrower, clock);
+	process = follows ? delivery->key->process : pool_choose(borrower, followers, clock);
 	if (process == NULL || !process_has_room(process, borrower->max_load, borrower->max_bytes))
 		return follows && (process == NULL || borrower->max_processes > 1);
 

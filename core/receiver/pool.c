@@ -42,6 +42,7 @@ typedef struct Member
 	TimestampTz since;  /* lent, or idle */
 	TimestampTz started_at;
 	TimestampTz answered_at;
+	int promised; /* deliveries that must follow those which it has got in this step, because they have their keys */
 } Member;
 
 /* The processes that call endpoints have the positions after the others. */
@@ -166,7 +167,7 @@ stop_waiting(Borrower *borrower)
 }
 
 /* Lend one more process, if there is any.  NULL also if it has yet to be replaced. */
-static HandlerProcess *
+static Member *
 lend(Borrower *borrower, StepClock *clock)
 {
 	Member *member = find_idle(borrower);
@@ -184,7 +185,7 @@ lend(Borrower *borrower, StepClock *clock)
 	member->since = clock->now;
 	borrower->processes++;
 	stop_waiting(borrower);
-	return member->dismissed ? NULL : member->process;
+	return member->dismissed ? NULL : member;
 }
 
 /* End a loan, if there is one. */
@@ -263,47 +264,66 @@ has_rivals(const Borrower *borrower)
 	return borrower->kind == PROCESS_HANDLER && !dlist_is_empty(&waiting);
 }
 
+static bool
+has_room(const Member *member, const Borrower *borrower)
+{
+	return member->borrower == borrower && !member->dismissed &&
+	       process_has_room(member->process, borrower->max_load, borrower->max_bytes);
+}
+
+static int
+expected_load(const Member *member)
+{
+	return process_load(member->process) + member->promised;
+}
+
 /* Of the borrower's processes that have room, the one with the fewest jobs. */
-static HandlerProcess *
+static Member *
 least_loaded(const Borrower *borrower)
 {
-	HandlerProcess *best = NULL;
+	Member *best = NULL;
 
 	for (Member *member = members; member < members_end; member++)
-		if (member->borrower == borrower && !member->dismissed &&
-		    process_has_room(member->process, best != NULL ? process_load(best) : borrower->max_load,
-		                     borrower->max_bytes))
-			best = member->process;
+		if (has_room(member, borrower) && (best == NULL || expected_load(member) < expected_load(best)))
+			best = member;
 	return best;
 }
 
-/* A process that is about to be sent less than a full batch, or NULL. */
-static HandlerProcess *
+/*
+ * A process that is about to be sent less than a full batch, or NULL.  What it is promised counts
+ * too.  Otherwise the first batch of a backlog would take all keys, and their process would keep them.
+ */
+static Member *
 partly_filled(const Borrower *borrower)
 {
 	for (Member *member = members; member < members_end; member++)
-		if (member->borrower == borrower && !member->dismissed &&
-		    process_unsent(member->process) % borrower->batch_size != 0 &&
-		    process_has_room(member->process, borrower->max_load, borrower->max_bytes))
-			return member->process;
+		if (has_room(member, borrower) && process_unsent(member->process) % borrower->batch_size != 0 &&
+		    member->promised < borrower->batch_size)
+			return member;
 	return NULL;
 }
 
-HandlerProcess *
-pool_choose(Borrower *borrower, StepClock *clock)
+/* Nobody gets a second process while somebody has none. */
+static bool
+may_borrow(const Borrower *borrower)
 {
-	HandlerProcess *best = partly_filled(borrower);
-	HandlerProcess *another = NULL;
+	return borrower->processes < (has_rivals(borrower) ? 1 : borrower->max_processes);
+}
+
+static Member *
+choose(Borrower *borrower, StepClock *clock)
+{
+	Member *best = partly_filled(borrower);
+	Member *another = NULL;
 
 	/* Consecutive messages stay together, so that one acknowledgement covers them. */
 	if (best != NULL)
 		return best;
 	best = least_loaded(borrower);
-	if (best != NULL && process_load(best) == 0)
+	if (best != NULL && process_load(best->process) == 0)
 		return best;
 
-	/* Nobody gets a second process while somebody has none. */
-	if (borrower->processes < (has_rivals(borrower) ? 1 : borrower->max_processes))
+	if (may_borrow(borrower))
 		another = lend(borrower, clock);
 	if (borrower->processes == 0 && borrower->waiting_since == 0)
 	{
@@ -311,6 +331,24 @@ pool_choose(Borrower *borrower, StepClock *clock)
 		dlist_push_tail(&waiting, &borrower->waiting_node);
 	}
 	return another != NULL ? another : best;
+}
+
+HandlerProcess *
+pool_choose(Borrower *borrower, int followers, StepClock *clock)
+{
+	Member *member = choose(borrower, clock);
+
+	if (member == NULL)
+		return NULL;
+	member->promised += followers;
+	return member->process;
+}
+
+bool
+pool_has_spare(const Borrower *borrower)
+{
+	return may_borrow(borrower) && borrower->pause_us == 0 &&
+	       (borrower->kind == PROCESS_CALLER || size < acemq_max_handlers || find_idle(borrower) != NULL);
 }
 
 /* Send a process its jobs, and end its time slice if it is needed elsewhere. */
@@ -330,6 +368,7 @@ pool_send(StepClock *clock)
 {
 	for (Member *member = members; member < members_end; member++)
 	{
+		member->promised = 0;
 		if (member->process == NULL || member->dismissed)
 			continue;
 		if (process_load(member->process) > 0)

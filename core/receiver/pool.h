@@ -38,8 +38,11 @@ typedef void (*PoolResultCallback)(void *owner, Delivery *delivery, const JobRes
 /* Report results, then lend the processes that have become free to those who wait. */
 extern void pool_collect(PoolResultCallback callback, StepClock *clock);
 
-/* A process with room for a job of this borrower, or NULL. */
-extern HandlerProcess *pool_choose(Borrower *borrower, StepClock *clock);
+/* A process with room for a job of this borrower, or NULL.  So many `followers` must later go to the same one. */
+extern HandlerProcess *pool_choose(Borrower *borrower, int followers, StepClock *clock);
+
+/* Would a job with a new key get a process to itself? */
+extern bool pool_has_spare(const Borrower *borrower);
 
 /* Send the jobs that were assigned, and dismiss idle processes. */
 extern void pool_send(StepClock *clock);
