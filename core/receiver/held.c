@@ -60,7 +60,15 @@
 
 /* Half of the shortest consumer_timeout that RabbitMQ supports. */
 #define SLOW_KEY_MS   30000
-#define SLOW_CHECK_MS 1000
+#define SLOW_CHECK_MS 500
+
+/*
+ * See blocks_others().  A quicker key would be slowed down by its rows, each of which takes up to a millisecond.
+ * The stall of a quick one, as behind a lock, can show in one check.
+ */
+#define BLOCKING_MS         1000
+#define BLOCKING_MESSAGE_US 2500
+#define BLOCKING_CHECKS     2
 
 /* RabbitMQ takes back a delivery that is unacknowledged for 30 minutes, and would do so until its limit. */
 #define MAX_STUCK_MS   600000
@@ -89,6 +97,7 @@ struct Held
 {
 	Backlog *backlog;
 	const ConsumerSpec *definition;
+	const Borrower *borrower;
 	Pacing *pacing;
 	ConsumerStatus *status;
 
@@ -109,6 +118,8 @@ struct Held
 	uint32 search;
 	TimestampTz rest_until; /* after a failure of the store */
 	TimestampTz slow_at;    /* see hold_slow() */
+	int blocking_checks;    /* see hold_blocking() */
+	bool has_finished;      /* a delivery, since the last of them */
 	TimestampTz stuck_at;   /* see held_is_stuck() */
 
 	dlist_head loaded; /* by Delivery.subscription_node */
@@ -291,13 +302,14 @@ discard_listing(Held *held)
 }
 
 Held *
-held_create(Backlog *backlog, const ConsumerSpec *definition, Pacing *pacing, ConsumerStatus *status)
+held_create(Backlog *backlog, const ConsumerSpec *definition, const Borrower *borrower, Pacing *pacing,
+            ConsumerStatus *status)
 {
 	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
 	Held *held = palloc(sizeof(Held));
 	HASHCTL control = {.keysize = sizeof(uint64), .entrysize = sizeof(HeldKey), .hcxt = TopMemoryContext};
 
-	*held = (Held){backlog, definition, pacing, status};
+	*held = (Held){backlog, definition, borrower, pacing, status};
 	held->keys = hash_create("acemq held keys", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	dlist_init(&held->loaded);
 	initStringInfo(&held->finished);
@@ -397,6 +409,7 @@ held_take_doubtful(Held *held, const Delivery *delivery, StepClock *clock)
 void
 held_take_finished(Held *held, Delivery *delivery, JobStatus status, StepClock *clock)
 {
+	held->has_finished = true;
 	if (status == JOB_HELD)
 		held_take_doubtful(held, delivery, clock);
 	if (delivery->job.row == 0)
@@ -796,25 +809,81 @@ hold_returned(Held *held)
 		store_key(held, returned[i]->job.lane);
 }
 
-/*
- * The default order has a prefetch for each process, but one process handles all messages of a key.  If a
- * key has more than that process's share and is slow, the broker would take them back before their turn.
- */
+/* One process handles all messages of a key.  Does this one wait behind more than that process's share of the prefetch? */
+static bool
+is_crowded(const Held *held, const Delivery *delivery)
+{
+	int share = Max(held->definition->prefetch / held->definition->concurrency, 1);
+
+	return delivery->job.row == 0 && delivery->process == NULL && backlog_count_key(delivery) > share;
+}
+
+/* The default order has a prefetch for each process, so the broker would take a slow key's messages back. */
+static void
+hold_overdue(Held *held, StepClock *clock)
+{
+	TimestampTz long_ago = TimestampTzPlusMilliseconds(clock->now, -SLOW_KEY_MS);
+
+	for (Delivery *delivery = backlog_next(held->backlog, NULL); delivery != NULL;
+	     delivery = backlog_next(held->backlog, delivery))
+		if (is_crowded(held, delivery) && delivery->job.received_at < long_ago)
+			store_key(held, delivery->job.lane);
+}
+
+static bool
+is_slow(const Held *held, const Delivery *delivery, StepClock *clock)
+{
+	int64 patience_us = Max(BLOCKING_MS * 1000, (int64) backlog_count_key(delivery) * BLOCKING_MESSAGE_US);
+
+	return is_crowded(held, delivery) && delivery->job.lane != UNKNOWN_LANE &&
+	       clock->now - delivery->job.received_at > patience_us;
+}
+
+/* Do crowded keys fill most of the prefetch, and is one of them slow?  Other keys may then wait in the queue. */
+static bool
+blocks_others(const Held *held, StepClock *clock)
+{
+	int crowded = 0;
+	bool has_slow = false;
+
+	for (Delivery *delivery = backlog_next(held->backlog, NULL); delivery != NULL;
+	     delivery = backlog_next(held->backlog, delivery))
+	{
+		crowded += is_crowded(held, delivery);
+		has_slow |= is_slow(held, delivery, clock);
+	}
+	return has_slow && 2 * crowded > held->definition->prefetch;
+}
+
+/* Make room in the prefetch for keys that a spare process could handle. */
+static void
+hold_blocking(Held *held, StepClock *clock)
+{
+	if (!blocks_others(held, clock))
+		held->blocking_checks = 0;
+	else if (held->has_finished && pool_has_spare(held->borrower))
+		held->blocking_checks++;
+	held->has_finished = false;
+	if (held->blocking_checks < BLOCKING_CHECKS)
+		return;
+	held->blocking_checks = 0;
+	for (Delivery *delivery = backlog_next(held->backlog, NULL); delivery != NULL;
+	     delivery = backlog_next(held->backlog, delivery))
+		if (is_slow(held, delivery, clock))
+			store_key(held, delivery->job.lane);
+}
+
 static void
 hold_slow(Held *held, StepClock *clock)
 {
 	const ConsumerSpec *definition = held->definition;
-	TimestampTz long_ago = TimestampTzPlusMilliseconds(clock->now, -SLOW_KEY_MS);
 
-	if (clock->now < held->slow_at || !selector_is_default_order(definition->ordered_by) ||
-	    backlog_has_stopped(held->backlog))
+	if (clock->now < held->slow_at || definition->ordered_by == NULL || backlog_has_stopped(held->backlog))
 		return;
 	held->slow_at = TimestampTzPlusMilliseconds(clock->now, SLOW_CHECK_MS);
-	for (Delivery *delivery = backlog_next(held->backlog, NULL); delivery != NULL;
-	     delivery = backlog_next(held->backlog, delivery))
-		if (delivery->job.row == 0 && delivery->process == NULL && delivery->job.received_at < long_ago &&
-		    backlog_count_key(delivery) > definition->prefetch / definition->concurrency)
-			store_key(held, delivery->job.lane);
+	if (selector_is_default_order(definition->ordered_by))
+		hold_overdue(held, clock);
+	hold_blocking(held, clock);
 }
 
 /* Choose the deliveries of held keys, in their order.  One that must stay keeps the later ones of its key back. */

@@ -19,7 +19,8 @@ typedef enum HeldState
 } HeldState;
 
 /* It lasts as long as the backlog.  The other arguments must last as long, and may change. */
-extern Held *held_create(Backlog *backlog, const ConsumerSpec *definition, Pacing *pacing, ConsumerStatus *status);
+extern Held *held_create(Backlog *backlog, const ConsumerSpec *definition, const Borrower *borrower, Pacing *pacing,
+                         ConsumerStatus *status);
 /* Frees the deliveries that have come from rows.  No process may have one. */
 extern void held_free(Held *held);
 
