@@ -1,12 +1,13 @@
 """The application of endpoints.py: endpoint_route.py DESCRIPTOR COUNT [DATABASE_HOST PORT NAME]
 
 It answers one request after the other on the listening socket, and prints the rate of COUNT messages, without the first
-tenth.  Without a database its route is empty.  With one, a Django view claims a key, writes a row, adds a message and
-confirms the key.
+tenth.  Without a database its route is empty, or sleeps for ROUTE_SECONDS.  With one, a Django view claims a key,
+writes a row, adds a message and confirms the key.
 """
 
 import asyncio
 import io
+import os
 import re
 import socket
 import sys
@@ -51,6 +52,10 @@ def django_route(host: str, port: str, name: str) -> Callable[[bytes], None]:
     return call
 
 
+def idle_route(seconds: float) -> Callable[[bytes], None]:
+    return (lambda body: time.sleep(seconds)) if seconds else lambda body: None
+
+
 async def serve(listener: socket.socket, count: int, route: Callable[[bytes], None]) -> None:
     times: list[float] = []
 
@@ -80,4 +85,4 @@ async def serve(listener: socket.socket, count: int, route: Callable[[bytes], No
 if __name__ == "__main__":
     descriptor, messages, *address = sys.argv[1:]
     asyncio.run(serve(socket.socket(fileno=int(descriptor)), int(messages),
-                      django_route(*address) if address else lambda body: None))
+                      django_route(*address) if address else idle_route(float(os.environ.get("ROUTE_SECONDS", 0)))))
