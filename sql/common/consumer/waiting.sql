@@ -95,25 +95,34 @@ END $$;
 COMMENT ON FUNCTION acemq._release_row IS 'internal: sends a locked row that has waited to its consumer';
 
 -- The caller has locked the consumer.  A row that is locked is being retried or discarded.
--- A bitmap scan would collect all rows before it returns the first.
-CREATE OR REPLACE FUNCTION acemq._release_rows(c acemq.consumer, awaits text, deadline timestamptz)
-    RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+-- A bitmap scan would collect all rows before it returns the first.  `next_id` is null if none is left.
+CREATE OR REPLACE FUNCTION acemq._release_page(
+    c acemq.consumer, awaits text, first_id bigint, deadline timestamptz,
+    OUT next_id bigint, OUT has_freed_key boolean)
+    LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+    SET enable_incremental_sort = off SET jit = off
 AS $$
 DECLARE
     d acemq.dead_letter;
-    has_freed_key boolean := false;
+    is_late boolean := false;
 BEGIN
-    FOR d IN SELECT * FROM acemq.dead_letter r WHERE r.consumer_id = c.id AND r.awaits = $2
-             FOR UPDATE SKIP LOCKED
+    has_freed_key := false;
+    -- With an equal `awaits`, the primary key would give this order too, and might be chosen.
+    FOR d IN SELECT * FROM acemq.dead_letter r
+             WHERE r.consumer_id = c.id AND (r.awaits, r.id) >= ($2, first_id) AND r.awaits <= $2
+             ORDER BY r.consumer_id, r.awaits, r.id FOR UPDATE SKIP LOCKED
     LOOP
+        IF is_late THEN
+            next_id := d.id;
+            RETURN;
+        END IF;
         PERFORM acemq._release_row(c, d);
         has_freed_key := has_freed_key OR d.lane IS NOT NULL;
-        EXIT WHEN clock_timestamp() > deadline;
+        is_late := clock_timestamp() > deadline;
     END LOOP;
-    PERFORM acemq._announce_held_change(c.id), acemq._note_freed_key(c.id) WHERE has_freed_key;
 END $$;
-COMMENT ON FUNCTION acemq._release_rows IS
-    'internal: releases the rows of a consumer that await the same, until the deadline if there is one';
+COMMENT ON FUNCTION acemq._release_page IS
+    'internal: releases a consumer''s rows that await the same, until the deadline if there is one';
 
 -- For consumer_resume() and test_drain().  The caller has locked the consumer.
 CREATE OR REPLACE FUNCTION acemq._release_readable(c acemq.consumer) RETURNS void
@@ -125,8 +134,9 @@ BEGIN
     FOR awaited IN SELECT DISTINCT awaits FROM acemq.dead_letter
                    WHERE consumer_id = c.id AND awaits IS NOT NULL AND c.stream_offset IS NULL
     LOOP
-        IF acemq._is_readable(c, awaited::jsonb) THEN
-            PERFORM acemq._release_rows(c, awaited, NULL);
+        CONTINUE WHEN NOT acemq._is_readable(c, awaited::jsonb);
+        IF (acemq._release_page(c, awaited, 0, NULL)).has_freed_key THEN
+            PERFORM acemq._announce_held_change(c.id), acemq._note_freed_key(c.id);
         END IF;
     END LOOP;
 END $$;
@@ -190,10 +200,42 @@ END $$;
 COMMENT ON FUNCTION acemq._adopt_waiting IS
     'internal: gives some waiting rows of a dropped consumer to the one that has its name, role and queue';
 
+-- The rows that await the same get a turn of several polls, with a page in each.  `turn` has the `id`
+-- at which the next page begins.  An old snapshot keeps the released rows in the index, so a search
+-- from the front could take longer than a poll may.  The result is null when the turn is over.
+--
+-- The receiver learns of freed keys by a new version of the consumer's row.  That also makes it drop
+-- the rows that it has loaded, and fails the calls that acemq-relay has sent.  So only the first
+-- and the last page of a turn announce them.
+CREATE OR REPLACE FUNCTION acemq._release_next_page(
+    c acemq.consumer, awaits text, turn jsonb, deadline timestamptz)
+    RETURNS jsonb LANGUAGE plpgsql
+AS $$
+DECLARE
+    most_pages constant integer := 20;
+    pages constant integer := coalesce((turn -> 'pages')::integer, 0) + 1;
+    has_news boolean := coalesce((turn -> 'has_news')::boolean, false);
+    page record;
+    is_last boolean;
+BEGIN
+    page := acemq._release_page(c, awaits, (turn -> 'id')::bigint, deadline);
+    has_news := has_news OR page.has_freed_key;
+    is_last := page.next_id IS NULL OR pages >= most_pages;
+    IF has_news AND (pages = 1 OR is_last) THEN
+        PERFORM acemq._announce_held_change(c.id), acemq._note_freed_key(c.id);
+        has_news := false;
+    END IF;
+    RETURN CASE WHEN NOT is_last
+                THEN jsonb_build_object('id', page.next_id, 'pages', pages, 'has_news', has_news) END;
+END $$;
+COMMENT ON FUNCTION acemq._release_next_page IS
+    'internal: releases the next rows of a turn, and returns how that continues';
+
 -- An error, such as that of a user's trigger on the outbox, must not keep the host from reading its
 -- consumers.  It is logged unless it is the one that was `logged` last.
-CREATE OR REPLACE FUNCTION acemq._try_release(
-    consumer uuid, awaits text, deadline timestamptz, INOUT logged text, OUT has_released boolean)
+CREATE OR REPLACE FUNCTION acemq._try_next_page(
+    consumer uuid, awaits text, turn jsonb, deadline timestamptz,
+    INOUT logged text, OUT has_released boolean, OUT next_turn jsonb)
     LANGUAGE plpgsql
 AS $$
 DECLARE
@@ -207,7 +249,7 @@ BEGIN
           AND acemq._is_readable(c, awaits::jsonb) THEN
         SELECT * INTO c FROM acemq.consumer WHERE id = $1 FOR NO KEY UPDATE SKIP LOCKED;
         IF FOUND THEN
-            PERFORM acemq._release_rows(c, awaits, deadline);
+            next_turn := acemq._release_next_page(c, awaits, turn, deadline);
             has_released := true;
         END IF;
     END IF;
@@ -219,12 +261,12 @@ WHEN OTHERS THEN
     END IF;
     logged := SQLERRM;
 END $$;
-COMMENT ON FUNCTION acemq._try_release IS
-    'internal: _release_rows() for the poll, if the rows can be read and their consumer is not locked';
+COMMENT ON FUNCTION acemq._try_next_page IS
+    'internal: _release_next_page(), if the rows can be read and their consumer is not locked';
 
 -- This skips through the index from one awaited object to the next.  If time runs out, the next poll goes
--- on from there, so that each object has its turn however many there are.  `memo` has that place and the
--- last logged error.
+-- on from there, so that each object has its turn however many there are.  `memo` has that place, an
+-- unfinished turn, and the last logged error.
 CREATE OR REPLACE FUNCTION acemq._release_in_turn(
     deadline timestamptz, INOUT memo jsonb, OUT has_more boolean)
     LANGUAGE plpgsql SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
@@ -234,26 +276,31 @@ DECLARE
     last_consumer uuid := coalesce((memo ->> 'consumer')::uuid, before_all);
     last_awaits text := coalesce(memo ->> 'awaits', '');
     must_wrap boolean := last_awaits <> '';
+    turn jsonb := memo -> 'turn';
     logged text := memo ->> 'logged';
     tried record;
 BEGIN
     has_more := false;
     LOOP
-        SELECT consumer_id, awaits INTO last_consumer, last_awaits FROM acemq.dead_letter
-        WHERE awaits IS NOT NULL AND (consumer_id, awaits) > (last_consumer, last_awaits)
-        ORDER BY consumer_id, awaits LIMIT 1;
-        IF FOUND THEN
-            tried := acemq._try_release(last_consumer, last_awaits, deadline, logged);
+        IF turn IS NULL THEN
+            SELECT consumer_id, awaits, jsonb_build_object('id', id)
+            INTO last_consumer, last_awaits, turn FROM acemq.dead_letter
+            WHERE awaits IS NOT NULL AND (consumer_id, awaits) > (last_consumer, last_awaits)
+            ORDER BY consumer_id, awaits, id LIMIT 1;
+        END IF;
+        IF turn IS NOT NULL THEN
+            tried := acemq._try_next_page(last_consumer, last_awaits, turn, deadline, logged);
+            turn := tried.next_turn;
             logged := tried.logged;
             has_more := has_more OR tried.has_released;
-            EXIT WHEN clock_timestamp() > deadline;
+            EXIT WHEN turn IS NOT NULL OR clock_timestamp() > deadline;
         ELSE
             EXIT WHEN NOT must_wrap;
             SELECT false, before_all, '' INTO must_wrap, last_consumer, last_awaits;
         END IF;
     END LOOP;
     memo := nullif(jsonb_strip_nulls(jsonb_build_object(
-        'consumer', last_consumer, 'awaits', last_awaits, 'logged', logged)), '{}');
+        'consumer', last_consumer, 'awaits', last_awaits, 'turn', turn, 'logged', logged)), '{}');
 END $$;
 COMMENT ON FUNCTION acemq._release_in_turn IS
     'internal: releases readable rows until the deadline, and tells whether more may follow';
@@ -277,7 +324,11 @@ BEGIN
     END IF;
     BEGIN
         LOCK acemq.dead_letter IN ACCESS SHARE MODE NOWAIT;
-        has_rows := EXISTS (SELECT FROM acemq.dead_letter WHERE awaits IS NOT NULL);
+        -- A poll that has run out of time has seen rows, and an old snapshot makes this search slow.
+        has_rows := jsonb_exists(memo, 'consumer');
+        IF has_rows IS NOT TRUE THEN
+            has_rows := EXISTS (SELECT FROM acemq.dead_letter WHERE awaits IS NOT NULL);
+        END IF;
     EXCEPTION WHEN lock_not_available THEN
         has_rows := NULL;
     END;

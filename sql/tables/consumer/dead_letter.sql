@@ -108,9 +108,9 @@ CREATE INDEX dead_letter_failed_at ON acemq.dead_letter (failed_at) WHERE lane I
 CREATE INDEX dead_letter_long_postponed ON acemq.dead_letter (consumer_id, postponed_since)
     WHERE postponed_at - postponed_since >= interval '5 minutes';
 
--- _release_rows() finds the messages that wait for a release.  Many rows await the same, and an
--- index stores an equal text only once.
-CREATE INDEX dead_letter_awaits ON acemq.dead_letter (consumer_id, awaits) WHERE awaits IS NOT NULL;
+-- _release_page() finds the messages that wait for a release.  With the id, it can continue behind the
+-- rows that an old snapshot keeps in the index.
+CREATE INDEX dead_letter_awaits ON acemq.dead_letter (consumer_id, awaits, id) WHERE awaits IS NOT NULL;
 
 -- For dead_letter_ids() and the view dead_letter_groups.  It has all columns that this view reads, so
 -- counting does not visit the table.
