@@ -18,6 +18,7 @@
  */
 #include "endpoint_store.h"
 
+#include "base/libpq_input.h"
 #include "base/text.h"
 #include "store_batch.h"
 
@@ -274,7 +275,7 @@ pump(Session *session)
 		return;
 	}
 	session->alive_at = GetCurrentTimestamp();
-	is_connected = PQconsumeInput(session->conn);
+	is_connected = libpq_consume_input(session->conn);
 	session->wants_write = is_connected && PQflush(session->conn) == 1;
 	while (is_connected && session->sent_at != 0 && !PQisBusy(session->conn))
 	{

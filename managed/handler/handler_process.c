@@ -27,6 +27,7 @@
 #include "miscadmin.h"
 #include "storage/latch.h"
 
+#include "base/libpq_input.h"
 #include "base/text.h"
 #include "call.h"
 #include "catalog_checks.h"
@@ -501,7 +502,7 @@ static void
 pump(Handler *process)
 {
 	Round *round = &process->round;
-	bool connected = PQconsumeInput(process->conn);
+	bool connected = libpq_consume_input(process->conn);
 
 	round->stood_still |= round->running && round->watch_at < after_ms(-STANDSTILL_MS);
 	process->wants_write = connected && PQflush(process->conn) == 1;
