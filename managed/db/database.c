@@ -24,6 +24,7 @@
 
 #include "amqp/broker.h"
 #include "base/error_texts.h"
+#include "base/libpq_input.h"
 #include "base/liveness.h"
 #include "base/text.h"
 
@@ -326,7 +327,7 @@ show(PGconn *conn, const char *setting, int wait_ms)
 		PGresult *result;
 
 		while (PQisBusy(conn))
-			if (await_server(conn) ? !PQconsumeInput(conn) : asked_at < after_ms(-Min(wait_ms, silence_s * 1000)))
+			if (await_server(conn) ? !libpq_consume_input(conn) : asked_at < after_ms(-Min(wait_ms, silence_s * 1000)))
 				return NULL;
 		result = PQgetResult(conn);
 		if (result == NULL)
@@ -490,7 +491,7 @@ await_result(void)
 		silent_ms = await_server(database.conn) ? 0 : silent_ms + KEEP_ALIVE_MS;
 		if (silent_ms >= silence_s * 1000)
 			return fail("the server does not answer");
-		if (!PQconsumeInput(database.conn))
+		if (!libpq_consume_input(database.conn))
 			return fail(PQerrorMessage(database.conn));
 	}
 	return PQstatus(database.conn) == CONNECTION_OK || fail(PQerrorMessage(database.conn));
@@ -772,7 +773,7 @@ database_take_notifications(void)
 
 	if (session.listening != LISTEN_ACTIVE)
 		return false;
-	if (!PQconsumeInput(database.conn))
+	if (!libpq_consume_input(database.conn))
 		fail(PQerrorMessage(database.conn));
 	(void) end_call(NULL);
 	is_notified = session.is_notified;
