@@ -68,7 +68,7 @@ def test_an_endpoint_gets_nothing_that_only_another_release_could_read(db, app, 
             ("paid.v2", 1, euros))
     db.sql("SELECT acemq._poll_waiting()")
     assert db.value("SELECT count(*) FROM acemq.held_messages WHERE awaits_release") == 4
-    assert db.sql("SELECT retries, released FROM acemq._resume_effects('q')") == [(0, 4)]
+    assert db.sql("SELECT retries, released FROM acemq.consumer_resume_effects('q')") == [(0, 4)]
     call(db, "consumer_resume", "q")
     await_consumer(db, acked=5)
 

@@ -224,7 +224,7 @@ FROM acemq.consumer WHERE name = 'holding';
 -- == held_key
 :holder; UPDATE acemq.consumer SET stopped = '{}' WHERE name = 'rows';
 SELECT problem FROM acemq.consumers;
-SELECT * FROM acemq._resume_effects('rows');
+SELECT * FROM acemq.consumer_resume_effects('rows');
 SELECT acemq.consumer_resume('rows'), acemq.dead_letter_retry(0, '2'), acemq.idempotency_purge(), acemq.dead_letter_discard(0);
 -- == retention
 :keep_for_a_day; :dead_letter;
@@ -269,7 +269,7 @@ SELECT acemq.saga_define('other', '[{"name": "a", "action": "step"}]'), acemq.sa
 -- == find_message
 SELECT acemq.find_message(:add);
 -- == find_message_rows
-SELECT acemq.outbox_body(row_id), acemq.outbox_retention() FROM acemq.find_message_rows(:add);
+SELECT acemq.outbox_body(row_id), acemq.outbox_copies(ARRAY[row_id]), acemq.outbox_retention() FROM acemq.find_message_rows(:add);
 -- == find_without_scopes
 INSERT INTO acemq.idempotency SELECT n, 'CONFIRMED', NULL, now(), 'infinity' FROM generate_series(1, 600) n;
 SELECT acemq.find_message('m');

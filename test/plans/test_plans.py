@@ -36,7 +36,7 @@ MAY_SCAN = [
     ("^(cancel|release)_generated_id .*not_before IS NULL", "outbox.*"),
     ("^discard_generated_id .*WITH indexed", "outbox.*"),
     ("^(claim_check_purge|consumer_move|outbox_release_all) ", "outbox.*"),
-    (" _resume_copies ", "outbox_due"),
+    (" _(resume|delayed)_copies ", "outbox_due"),
     ("^abandoned_queue .*_warn_of_abandoned_messages ", "outbox.*"),
     ("^state_drop .*_state_(remove|adopt) ", "outbox.*"),
     ("^outbox_sweep .*array_agg.id., count", "outbox.*"),

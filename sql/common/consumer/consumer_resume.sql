@@ -74,11 +74,11 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._consumer_resume IS 'internal: consumer_resume() on behalf of the caller';
 
--- For the console, which asks before it resumes a consumer.
-CREATE OR REPLACE FUNCTION acemq._resume_effects(name text)
-    RETURNS TABLE (retries bigint, released bigint, stop text)
+CREATE OR REPLACE FUNCTION acemq.consumer_resume_effects(name text)
+    RETURNS TABLE (retries bigint, released bigint)
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
+    SELECT acemq._require('name', name);
     SELECT coalesce(cardinality(acemq._delayed_copies(c)), 0) + (
                SELECT count(*) FROM acemq.dead_letter d
                WHERE d.consumer_id = c.id AND d.lane IS NOT NULL
@@ -86,11 +86,8 @@ AS $$
            (SELECT coalesce(sum(count), 0)::bigint
             FROM (SELECT d.awaits, count(*) FROM acemq.dead_letter d
                   WHERE d.consumer_id = c.id AND d.awaits IS NOT NULL GROUP BY d.awaits OFFSET 0) awaited
-            WHERE c.stream_offset IS NULL AND acemq._is_readable(c, awaits::jsonb)),
-           coalesce(p.error, c.stopped ->> 'problem')
-    FROM acemq.consumer c LEFT JOIN acemq.consumer_position p ON p.consumer = c.id
-    WHERE c.name = $1 COLLATE "C"
+            WHERE c.stream_offset IS NULL AND acemq._is_readable(c, awaits::jsonb))
+    FROM acemq.consumer c WHERE c.name = $1 COLLATE "C"
 $$;
-COMMENT ON FUNCTION acemq._resume_effects IS
-    'internal: how many retries consumer_resume() would make due, how many waiting messages it would '
-    'release, and which stop it would end';
+COMMENT ON FUNCTION acemq.consumer_resume_effects IS
+    'returns how many retries consumer_resume() would make due, and how many waiting messages it would release';

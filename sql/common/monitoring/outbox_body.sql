@@ -17,6 +17,27 @@ END $$;
 COMMENT ON FUNCTION acemq.outbox_body IS
     'returns the body of a row of acemq.outbox_pending, acemq.outbox_retired or acemq.outbox_sent';
 
+-- A consumer's copy is sent with its encoded properties, so the views know only its queue.  The column
+-- `headers` of a retry has its type and its error instead, unless a release before 5.0.0 has added it.
+-- An error can quote a payload, which is why the views do not show it.
+CREATE OR REPLACE FUNCTION acemq.outbox_copies(ids bigint[])
+RETURNS TABLE (id bigint, type text, error text)
+    LANGUAGE plpgsql ROWS 10 SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM acemq._require('ids', ids);
+    RETURN QUERY
+    SELECT o.id,
+           coalesce(o.headers ->> 'type', acemq._amqp_header_text(decode(hex, 'hex'), 'x-acemq-type')),
+           o.headers ->> 'error'
+    FROM jsonb_to_recordset(acemq._find_rows(format($q$
+             SELECT id, headers, encode(properties, 'hex') AS hex FROM acemq.outbox
+             WHERE id = ANY (%L::bigint[]) AND (properties IS NOT NULL AND mandatory IS NULL) IS TRUE
+             $q$, ids), 'outbox')) AS o (id bigint, headers jsonb, hex text);
+END $$;
+COMMENT ON FUNCTION acemq.outbox_copies IS
+    'returns the type of those rows of the outbox that are a consumer''s copies, and for a retry the error that has caused it';
+
 CREATE OR REPLACE FUNCTION acemq.outbox_retention() RETURNS interval
     LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
