@@ -2,7 +2,7 @@
  * dead_letter.c
  *		The extension's way into acemq.dead_letter.
  *
- * The logic is in sql/common/consumer/dead_letter.sql, which the plain install shares.
+ * The logic is in sql/common/failure/dead_letter.sql, which the plain install shares.
  */
 #include "dead_letter.h"
 

@@ -2,7 +2,7 @@
  * held_store.h
  *		The rows in which the messages of held keys wait.
  *
- * The requests are JSON in the database encoding.  sql/common/consumer/held.sql and
+ * The requests are JSON in the database encoding.  sql/common/failure/held.sql and
  * held_read.sql describe them.
  *
  * Implemented by bgworker/jobs/dead_letter.c and bgworker/receiver/consumer_store.c for the

@@ -13,7 +13,7 @@
  *
  * After an error the server skips everything up to the sync, so no call overtakes
  * one that has failed.  A transaction is open at the first sync, so a pooler gives
- * the whole round to one backend.  sql/plain/consumer/handler_session.sql has the functions.
+ * the whole round to one backend.  sql/plain/host/handler_session.sql has the functions.
  * The opening checks the catalogs for migrations, unless catalog_checks.c knows of a check that serves.
  *
  * The calls commit without waiting for the disk, and the flush waits once for them

@@ -2,7 +2,7 @@
  * repair.c
  *		The check and the record of a repair in a queue.
  *
- * The rules are those for a row of acemq.dead_letters, in sql/common/consumer/correction.sql
+ * The rules are those for a row of acemq.dead_letters, in sql/common/failure/correction.sql
  * and sql/common/base/repairs.sql.  Neither exists until the extension has been updated.
  */
 #include "repair.h"

@@ -1,4 +1,4 @@
--- What the doctor says about messages that only wait for a release.  See consumer/waiting.sql.
+-- What the doctor says about messages that only wait for a release.  See failure/waiting.sql.
 
 CREATE OR REPLACE FUNCTION acemq._release_hint(consumer text, is_endpoint boolean, awaits jsonb)
     RETURNS text LANGUAGE sql STABLE STRICT SET search_path = pg_catalog, pg_temp

@@ -20,7 +20,7 @@ BEGIN
         PERFORM acemq._record_repair(
             caller, 'discarded', NULL, NULL, gone.message_id, gone.correlation_id,
             coalesce(gone.type, nullif(gone.routing_key, '')), gone.ordering_key);
-        -- It may be the retry of a correction: see sql/common/consumer/first_body.sql.
+        -- It may be the retry of a correction: see sql/common/failure/first_body.sql.
         DELETE FROM acemq.dead_letter d
         WHERE d.message_id = gone.message_id COLLATE "C"
           AND (d.kind = 'retried' AND gone.exchange = '' AND d.queue = gone.routing_key) IS TRUE;

@@ -1,4 +1,4 @@
--- For test_drain(): held keys, as in core/receiver/held.c.  sql/common/consumer/held.sql explains
+-- For test_drain(): held keys, as in core/receiver/held.c.  sql/common/failure/held.sql explains
 -- their rows, which a drain keeps in the same table, so that the views and calls work on them.
 --
 -- A drain delivers only rows of the outbox.  So a held message that is due gets a copy there, its

@@ -110,7 +110,7 @@ CREATE TRIGGER moved_back AFTER UPDATE OR DELETE ON acemq.consumer
 COMMENT ON TRIGGER moved_back ON acemq.consumer IS
     'gives a queue its bindings back once its consumer has finished it';
 
--- sql/common/consumer/consumer_role.sql explains this table.
+-- sql/common/failure/consumer_role.sql explains this table.
 CREATE TABLE acemq.consumer_role (
     consumer          uuid PRIMARY KEY,
     run_as            name NOT NULL,

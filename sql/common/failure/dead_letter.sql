@@ -1,13 +1,4 @@
--- Dead letters as rows, for consumers with the option "dead_letters": "table".
-
--- As stored_key() in bgworker/handler/admit.c.
-CREATE OR REPLACE FUNCTION acemq._scoped_key(scope text, key text) RETURNS text LANGUAGE sql STABLE AS $$
-    -- Without a FROM clause, so that it is inlined.
-    SELECT CASE WHEN scope = '' THEN '' ELSE scope || ':' END
-        || CASE WHEN length(scope) + (scope <> '')::integer + length(key) <= 255 THEN key
-                ELSE encode(sha256(convert_to(key, 'UTF8')), 'hex') END
-$$;
-COMMENT ON FUNCTION acemq._scoped_key IS 'internal: a consumer''s key as acemq.idempotency holds it';
+-- Dead letters as rows, unless their consumer sends them to queues.
 
 -- A message may be delivered again after its row is committed, and two deliveries may run at once.  Its idempotency key
 -- decides between them, as it does between two successes: a failure holds the key while it adds the row, and a success

@@ -1,6 +1,6 @@
 -- What tells acemq-relay that a handler's session is outdated.
 
--- sql/plain/consumer/handler_changes.sql explains this table.
+-- sql/plain/host/handler_changes.sql explains this table.
 CREATE TABLE acemq.catalog_state (
     only_row           boolean PRIMARY KEY DEFAULT true CHECK (only_row),
     checksum           numeric NOT NULL,

@@ -48,7 +48,7 @@ COMMENT ON FUNCTION acemq._consume_check IS
 --   not_after   calls are sent ahead in the belief that they are quick.  After this time
 --               they are handed back
 --   inherited   for the messages that the handler adds
---   types       of the messages, as sql/common/consumer/message_keys.sql needs them
+--   types       of the messages, as sql/common/message/message_keys.sql needs them
 --
 -- A call is also handed back if its transaction is read-only, as it is after a handler's SET
 -- TRANSACTION READ ONLY until the end of the round.  So a handler that fails with 25006 has caused

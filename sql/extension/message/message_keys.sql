@@ -1,4 +1,4 @@
--- What sql/common/consumer/message_keys.sql needs from the extension.
+-- What sql/common/message/message_keys.sql needs from the extension.
 
 CREATE OR REPLACE FUNCTION acemq._stored_key(key text)
 RETURNS TABLE (state text, mark text, expires_at timestamptz)
@@ -31,3 +31,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._renew_keys IS
     'internal: gives the keys of duplicates their whole retention again, if they have less than half';
+
+CREATE OR REPLACE FUNCTION acemq._key_retention() RETURNS interval LANGUAGE sql
+AS $$ SELECT acemq._setting('acemq.idempotency_retention')::interval $$;
+COMMENT ON FUNCTION acemq._key_retention IS 'internal: for how long a consumer keeps an idempotency key';

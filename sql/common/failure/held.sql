@@ -227,15 +227,3 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._held_write IS 'internal: adds, changes and deletes the rows of held keys';
-
--- An open deploy may have locked the consumer's row.  The program cannot wait for that.
-CREATE OR REPLACE FUNCTION acemq._consume_held_write(id uuid, request text, bytes bytea) RETURNS void
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-    SET lock_timeout = '100ms'
-AS $$
-BEGIN
-    PERFORM acemq._consume_check_owner();
-    PERFORM acemq._held_write((acemq._consumer_own(id)).id, request::jsonb, bytes, session_user);
-END $$;
-COMMENT ON FUNCTION acemq._consume_held_write IS
-    'internal: _held_write() for a consumer of this login';

@@ -1,9 +1,4 @@
--- What the functions of sql/common/consumer/relay_*.sql need from the plain SQL install.
-
-CREATE OR REPLACE FUNCTION acemq._relay_calls_functions() RETURNS boolean LANGUAGE sql IMMUTABLE
-AS $$ SELECT true $$;
-COMMENT ON FUNCTION acemq._relay_calls_functions IS
-    'internal: whether acemq-relay serves the consumers whose handler is a SQL function';
+-- What the functions of sql/common/host need from the plain SQL install.
 
 CREATE OR REPLACE FUNCTION acemq._consume_check_owner() RETURNS void LANGUAGE plpgsql STABLE
 AS $$ BEGIN END $$;
@@ -13,7 +8,7 @@ COMMENT ON FUNCTION acemq._consume_check_owner IS
 CREATE OR REPLACE FUNCTION acemq._consume_settings() RETURNS jsonb LANGUAGE sql AS $$
     SELECT jsonb_build_object(
         'origin', s.origin, 'max_body_size', s.max_body_size,
-        'retention', acemq._microseconds(now() + s.idempotency_retention - now()),
+        'retention', acemq._microseconds(acemq._key_retention()),
         'fewest_shared', acemq._fewest_shared_calls())
     FROM acemq._settings() s
 $$;

@@ -1,4 +1,4 @@
--- What sql/common/consumer/message_keys.sql needs from the plain install.
+-- What sql/common/message/message_keys.sql needs from the plain install.
 
 -- This is inlined.  The LIMIT keeps it a lookup for each key, where a join could read the whole table.
 CREATE OR REPLACE FUNCTION acemq._stored_key(key text)
@@ -24,3 +24,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._renew_keys IS
     'internal: gives the keys of duplicates their whole retention again, if they have less than half';
+
+CREATE OR REPLACE FUNCTION acemq._key_retention() RETURNS interval LANGUAGE sql
+AS $$ SELECT now() + s.idempotency_retention - now() FROM acemq._settings() s $$;
+COMMENT ON FUNCTION acemq._key_retention IS 'internal: for how long a consumer keeps an idempotency key';

@@ -1,4 +1,4 @@
--- The state and counters of the consumers that acemq-relay serves, from the reports of relay_reports.sql.
+-- The state and counters of the consumers that acemq-relay serves, from the reports of reports.sql.
 
 -- The state is the best of any process.  A problem of any process counts, since that one may hold messages.
 -- The doctor reads only this, because summing the counters is most of the cost of a scrape.

@@ -5,7 +5,7 @@
 --   held                   a message that waits for its turn or for another attempt: see held.sql
 --   retried                the first body of a corrected message that is under way: see first_body.sql
 --
--- Those files are in sql/common/consumer.  There is no foreign key, because the rows outlive their
+-- Those files are in sql/common/failure.  There is no foreign key, because the rows outlive their
 -- consumer.
 
 CREATE TABLE acemq.dead_letter (

@@ -1,9 +1,4 @@
--- What the functions of sql/common/consumer/relay_*.sql need from the extension.
-
-CREATE OR REPLACE FUNCTION acemq._relay_calls_functions() RETURNS boolean LANGUAGE sql IMMUTABLE
-AS $$ SELECT false $$;
-COMMENT ON FUNCTION acemq._relay_calls_functions IS
-    'internal: whether acemq-relay serves the consumers whose handler is a SQL function';
+-- What the functions of sql/common/host need from the extension.
 
 -- SQL cannot switch to a table's owner, whose triggers and indexes would run as the extension's.
 CREATE OR REPLACE FUNCTION acemq._consume_check_owner() RETURNS void LANGUAGE plpgsql STABLE AS $$
@@ -27,7 +22,7 @@ CREATE OR REPLACE FUNCTION acemq._consume_settings() RETURNS jsonb LANGUAGE plpg
 BEGIN
     RETURN jsonb_build_object(
         'origin', acemq._setting('acemq.origin'), 'max_body_size', acemq._max_body_size(),
-        'retention', acemq._microseconds(acemq._setting('acemq.idempotency_retention')::interval));
+        'retention', acemq._microseconds(acemq._key_retention()));
 END $$;
 COMMENT ON FUNCTION acemq._consume_settings IS
     'internal: the settings that acemq-relay needs to consume';

@@ -53,13 +53,6 @@ END $$;
 COMMENT ON FUNCTION acemq._consume_lease IS
     'internal: takes, renews or releases the leases of a process on ordered consumers';
 
-CREATE OR REPLACE FUNCTION acemq._microseconds(duration interval) RETURNS bigint
-    LANGUAGE sql IMMUTABLE
-AS $$
-    SELECT coalesce(extract(epoch FROM duration) * 1000000, 0)::bigint
-$$;
-COMMENT ON FUNCTION acemq._microseconds IS 'internal: the length of an interval; 0 for null';
-
 -- The result is JSON, so that a later release can add keys.  managed/consumer/consumers.c reads it.
 CREATE OR REPLACE FUNCTION acemq._consume_definitions(
     process text, lease interval, action text, endpoints boolean = false)

@@ -1,20 +1,6 @@
 -- What acemq-relay calls for the messages of any consumer: to read them, to make commits durable, and
 -- to add retries and dead letters.
 
-CREATE OR REPLACE FUNCTION acemq._parse_payload(bytes bytea, OUT payload jsonb, OUT problem text)
-    LANGUAGE plpgsql
-AS $$
-DECLARE
-    detail text;
-BEGIN
-    payload := convert_from(bytes, 'UTF8')::jsonb;
-EXCEPTION WHEN data_exception OR program_limit_exceeded OR out_of_memory OR feature_not_supported
-               OR internal_error THEN
-    GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
-    problem := concat_ws(': ', SQLERRM, nullif(left(detail, 200), ''));
-END $$;
-COMMENT ON FUNCTION acemq._parse_payload IS 'internal: UTF-8 as JSON, or why it is none';
-
 -- The program finds strings and plain numbers itself.  It asks for other values, which have several
 -- spellings.
 CREATE OR REPLACE FUNCTION acemq._consume_field(bytes bytea, path text[]) RETURNS text

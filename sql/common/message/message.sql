@@ -57,3 +57,17 @@ CREATE OR REPLACE FUNCTION acemq.make_message(
                reply_to, error, stream_offset, coalesce(headers, '{}'), coalesce(properties, '{}'),
                coalesce(body, convert_to(payload::text, 'UTF8'), ''), payload)::acemq.message;
 COMMENT ON FUNCTION acemq.make_message IS 'builds a message, to call a handler in a test without a broker';
+
+CREATE OR REPLACE FUNCTION acemq._parse_payload(bytes bytea, OUT payload jsonb, OUT problem text)
+    LANGUAGE plpgsql
+AS $$
+DECLARE
+    detail text;
+BEGIN
+    payload := convert_from(bytes, 'UTF8')::jsonb;
+EXCEPTION WHEN data_exception OR program_limit_exceeded OR out_of_memory OR feature_not_supported
+               OR internal_error THEN
+    GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
+    problem := concat_ws(': ', SQLERRM, nullif(left(detail, 200), ''));
+END $$;
+COMMENT ON FUNCTION acemq._parse_payload IS 'internal: UTF-8 as JSON, or why it is none';

@@ -16,6 +16,15 @@
 -- _on_outbox().  In the plain install that function plans each statement anew, which is too slow for
 -- every duplicate.  So each install has its own _stored_key() and _renew_keys().
 
+-- As stored_key() in bgworker/handler/admit.c.
+CREATE OR REPLACE FUNCTION acemq._scoped_key(scope text, key text) RETURNS text LANGUAGE sql STABLE AS $$
+    -- Without a FROM clause, so that it is inlined.
+    SELECT CASE WHEN scope = '' THEN '' ELSE scope || ':' END
+        || CASE WHEN length(scope) + (scope <> '')::integer + length(key) <= 255 THEN key
+                ELSE encode(sha256(convert_to(key, 'UTF8')), 'hex') END
+$$;
+COMMENT ON FUNCTION acemq._scoped_key IS 'internal: a consumer''s key as acemq.idempotency holds it';
+
 CREATE OR REPLACE FUNCTION acemq._type_mark(type text) RETURNS text LANGUAGE sql STABLE
     RETURN 'type:' || CASE WHEN length(type) <= 59 THEN type
                            ELSE left(encode(sha256(convert_to(type, 'UTF8')), 'hex'), 59) END;

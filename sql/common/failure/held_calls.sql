@@ -107,8 +107,7 @@ CREATE OR REPLACE FUNCTION acemq._mark_discarded(key text, body bytea) RETURNS v
     LANGUAGE plpgsql STRICT
 AS $$
 DECLARE
-    retention constant interval :=
-        (acemq._consume_settings() -> 'retention')::bigint * interval '1 us';
+    retention constant interval := acemq._microseconds(acemq._key_retention()) * interval '1 us';
 BEGIN
     PERFORM FROM acemq._on_outbox($q$
         INSERT INTO acemq.idempotency AS old (message_id, state, claimed_by, recorded_at, expires_at)
