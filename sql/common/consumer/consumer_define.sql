@@ -14,7 +14,8 @@ BEGIN
                                     'Pass a JSON object, such as {"max_attempts": 3, "timeout": "10 s"}.');
     FOR option, value IN SELECT * FROM jsonb_each(options) LOOP
         IF option <> ALL (known) THEN
-            RAISE invalid_parameter_value USING MESSAGE = format('unrecognized key in argument "options": "%s"', left(option, 100)),
+            RAISE invalid_parameter_value USING
+                MESSAGE = format('unrecognized key in argument "options": "%s"', acemq._shortened(option, 100)),
                 HINT = format('Valid keys: %s.', array_to_string(known, ', '));
         END IF;
         PERFORM acemq._consumer_require(jsonb_typeof(value) NOT IN ('object', 'array'), option, value,

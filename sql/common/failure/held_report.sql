@@ -45,7 +45,7 @@ BEGIN
            CASE h.keys WHEN 1 THEN format('dead letter %s holds the key', d.id)
                 ELSE format('%s dead letters hold their keys, such as dead letter %s with the key',
                             h.keys, d.id) END
-           || format(' "%s": %s', left(d.ordering_key, 255), left(d.error, 500))
+           || format(' "%s": %s', acemq._shortened(d.ordering_key, 255), acemq._shortened(d.error, 500))
     -- These conditions are those of the index dead_letter_holder.
     FROM (SELECT r.consumer_id, count(*) AS keys, min(r.id) AS oldest FROM acemq.dead_letter r
           WHERE r.kind <> 'held' AND num_nonnulls(r.lane) = 1 AND r.awaits IS NULL

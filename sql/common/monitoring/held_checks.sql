@@ -33,7 +33,7 @@ AS $$
     SELECT concat(
         'Later messages with those keys wait in acemq.held_messages.  Other keys are not affected.  '
         'See the errors in acemq.dead_letters.  If a message itself is at fault, correct it with '
-        'acemq.dead_letter_retry(id, payload), or remove it with acemq.dead_letter_discard(id).  ',
+        'acemq.dead_letter_correct(id, text), or remove it with acemq.dead_letter_discard(id).  ',
         CASE WHEN is_endpoint
              THEN 'If the route has answered with a 2xx other than 204, its work may be done.  ' END,
         acemq._group_retry_hint())

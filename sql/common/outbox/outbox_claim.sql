@@ -144,11 +144,9 @@ BEGIN
     INTO next_attempt_at FROM acemq._relay_settings() WHERE attempts + 1 < max_attempts OR EXISTS (
         SELECT FROM acemq._on_outbox('SELECT ordering_key IS NOT NULL FROM acemq.outbox WHERE id = $1::bigint',
                                      to_jsonb(id)) AS r (has_key boolean) WHERE has_key);
-    -- A SQL_ASCII database counts bytes, and must not cut a UTF-8 character.
-    reason := left(reason, 1027);
+    reason := acemq._shortened(reason COLLATE "default", 1023);
     WHILE octet_length(reason) > 1023 LOOP
-        reason := CASE WHEN getdatabaseencoding() <> 'SQL_ASCII' THEN left(reason, -1)
-                       ELSE regexp_replace(reason COLLATE "default", E'([\\xC0-\\xFF][\\x80-\\xBF]{1,3}|.)$', '') END;
+        reason := left(reason, -1);
     END LOOP;
     PERFORM acemq._change_leased($q$
         UPDATE acemq.outbox

@@ -264,9 +264,9 @@ BEGIN
         gaps := gaps || ARRAY(
             SELECT chr(1) || format(CASE WHEN keeps IS NULL THEN 'cannot decide whether %s keeps to'
                                          ELSE '%s may not keep to' END || ' "%s"%s',
-                                    left(coalesce((sent_case -> 'const')::text, sent_case ->> 'type'), 60),
+                                    acemq._shortened(coalesce((sent_case -> 'const')::text, sent_case ->> 'type'), 60),
                                     replace(key, '$unknown', '$ref'),
-                                    CASE WHEN value::text !~ '[{]"' THEN ': ' || left(value::text, 80) END)
+                                    CASE WHEN value::text !~ '[{]"' THEN ': ' || acemq._shortened(value::text, 80) END)
             FROM jsonb_each(reader), acemq._json_keeps_to(sent_case, reader, key) keeps
             WHERE keeps IS NOT TRUE
             UNION ALL

@@ -308,6 +308,6 @@ BEGIN
     PERFORM '' ~ regex;
 EXCEPTION WHEN invalid_regular_expression THEN
     regex := NULL;
-    problem := format('the pattern %s cannot be used: %s', to_json(left(pattern, 200)), SQLERRM);
+    problem := format('the pattern %s cannot be used: %s', to_json(acemq._shortened(pattern, 200)), SQLERRM);
 END $$;
 COMMENT ON FUNCTION acemq._json_regex IS 'internal: a pattern of ECMAScript as a regular expression';

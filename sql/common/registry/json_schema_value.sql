@@ -138,7 +138,7 @@ COMMENT ON FUNCTION acemq._json_unrefuted IS 'internal: the nodes whose paths do
 
 CREATE OR REPLACE FUNCTION acemq._json_step(name text) RETURNS text LANGUAGE sql STABLE AS $$
     SELECT '.' || CASE WHEN length(name) <= 100 AND name ~ '^[A-Za-z_][A-Za-z_0-9]*$' THEN name  -- line_2
-                       ELSE to_json(left(name, 100))::text END
+                       ELSE to_json(acemq._shortened(name, 100))::text END
 $$;
 COMMENT ON FUNCTION acemq._json_step IS 'internal: the name of a property as a step of a path';
 
@@ -146,7 +146,7 @@ COMMENT ON FUNCTION acemq._json_step IS 'internal: the name of a property as a s
 CREATE OR REPLACE FUNCTION acemq._json_member_place(place text, container jsonb, name text) RETURNS text
     LANGUAGE sql STABLE
 AS $$
-    SELECT CASE WHEN length(place) > 500 THEN left(place, 500) || '...' ELSE place END
+    SELECT CASE WHEN length(place) > 500 THEN acemq._shortened(place, 500) || '...' ELSE place END
            || CASE jsonb_typeof(container) WHEN 'array' THEN '[' || name || ']' ELSE acemq._json_step(name) END
 $$;
 COMMENT ON FUNCTION acemq._json_member_place IS 'internal: the place of a member, such as $.lines[3]';

@@ -14,7 +14,7 @@ CREATE OR REPLACE FUNCTION acemq._numbered_steps(steps jsonb) RETURNS TABLE (lab
 BEGIN
     PERFORM acemq._check_step(jsonb_typeof(steps) = 'array' AND steps -> 0 IS NOT NULL AND steps -> 100 IS NULL, NULL,
                               'must be an array of 1 to 100 steps', 'List the steps in the order in which they run.');
-    RETURN QUERY SELECT concat('step ', n, ' ("' || left(s ->> 'name', 60) || '")'), s
+    RETURN QUERY SELECT concat('step ', n, ' ("' || acemq._shortened(s ->> 'name', 60) || '")'), s
                  FROM jsonb_array_elements(steps) WITH ORDINALITY AS e (s, n);
 END $$;
 COMMENT ON FUNCTION acemq._numbered_steps IS 'internal: the elements of a step list, with their names for errors';
@@ -71,7 +71,7 @@ DECLARE
 BEGIN
     PERFORM acemq._check_broker_name('name', name, max_bytes => 246);
     FOR label, step IN SELECT s.label, s.step #>> '{}' FROM acemq._numbered_steps(to_jsonb(steps)) s LOOP
-        label := format('%s ("%s")', label, left(step, 60));
+        label := format('%s ("%s")', label, acemq._shortened(step, 60));
         PERFORM acemq._check_step(step COLLATE "default" ~ '^[A-Za-z0-9][A-Za-z0-9._-]*$', label, 'invalid name',
                                   'Begin with a letter or digit, and go on with those, ".", "-" or "_".'),
                 acemq._check_step(octet_length(convert_to(name || '.' || step, 'UTF8')) <= 248, label, 'name is too long',

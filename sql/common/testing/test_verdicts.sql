@@ -402,9 +402,9 @@ BEGIN
         seconds := least(extract(epoch FROM c.retry_delay) * exp(least((m.attempt - 1) * ln(c.retry_backoff), 100)),
                          extract(epoch FROM c.retry_delay_max));
     END IF;
-    reason := coalesce(nullif(left(reason, 900), ''), 'no reason given');
+    reason := coalesce(nullif(acemq._shortened(reason, 900), ''), 'no reason given');
     WHILE octet_length(reason) > 900 LOOP
-        reason := left(reason, -1);
+        reason := acemq._shortened(reason, length(reason) - 1);
     END LOOP;
     heading := CASE WHEN verdict = 'retry' AND m.attempt >= c.max_attempts
                     THEN format('exhausted %s attempt%s', m.attempt, CASE WHEN m.attempt > 1 THEN 's' END)

@@ -18,7 +18,7 @@ DECLARE
     step_name constant text := steps -> r.step_index ->> 'name';
 BEGIN
     IF r.state = 'running' AND r.failure IS NULL AND NOT acemq._saga_error_is_own() THEN
-        INSERT INTO acemq.saga_failure SELECT r.name, step_name, r.id, left(concat(reason), 300)
+        INSERT INTO acemq.saga_failure SELECT r.name, step_name, r.id, acemq._shortened(concat(reason), 300)
         FROM acemq.saga_failure WHERE saga = r.name AND step = step_name HAVING count(*) < 10
         ON CONFLICT DO NOTHING;
     END IF;
