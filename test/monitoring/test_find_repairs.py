@@ -66,6 +66,26 @@ def test_the_outbox_is_searched_by_key_and_a_retry_is_no_second_sending(db):
         assert states("ann") == ["discarded", "sent"]
 
 
+def test_an_id_that_is_a_uuid_is_found_in_either_case(db):
+    def states(text):
+        return sorted(state for (state,) in db.sql("SELECT state FROM acemq.find_message(%s)", (text,)))
+
+    handled, dead, correlation = (f"0b9e2c1a-ffff-4abc-8def-abcdefabcde{n}" for n in range(3))
+    consume_to_table(db, "IF m.payload = '0' THEN RAISE 'no'; END IF;")
+    publish(db, 1, message_id=handled.upper())
+    publish(db, 1, message_id="order-a")
+    publish(db, 0, message_id=dead, correlation_id=correlation.upper())
+    await_effects(db, 2)
+    await_rows(db, 1)
+    call(db, "schedule_in", "1 day", "", "q", "1", message_id=dead.upper(), correlation_id=correlation)
+    for spell in (str.lower, str.upper, str.title):
+        assert states(spell(handled)) == ["handled"]
+        assert states(spell(dead)) == states(spell(correlation)) == ["dead_lettered", "scheduled"]
+    db.sql("SELECT acemq.dead_letter_discard(id) FROM acemq.dead_letters")
+    assert states(dead.upper()) == states(correlation) == ["discarded", "scheduled"]
+    assert (states("order-a"), states("ORDER-A")) == (["handled"], [])
+
+
 @pytest.mark.long_only
 def test_a_key_is_found_in_each_of_its_spellings(db):
     uuid = "0b9e2c1a-ffff-4abc-8def-abcdefabcdef"

@@ -72,6 +72,7 @@ RETURNS TABLE (message_id text, state text, at timestamptz, place text, detail t
 AS $$
 DECLARE
     wanted constant text COLLATE "default" := id;
+    spellings constant text[] COLLATE "default" := acemq._id_spellings(wanted);
     stored acemq._finding[];
     ids text[] COLLATE "default";
 BEGIN
@@ -80,12 +81,13 @@ BEGIN
             HINT = 'Pass a message id, a correlation id or an ordering key.';
     END IF;
     stored := acemq._listed(ARRAY(SELECT f FROM acemq._find_in_outbox(wanted) f), wanted, 'outbox');
-    ids := ARRAY(SELECT s.message_id FROM unnest(stored) s WHERE s.message_id IS NOT NULL);
+    ids := spellings || ARRAY(SELECT s.message_id FROM unnest(stored) s WHERE s.message_id IS NOT NULL);
     stored := stored
         || acemq._listed(ARRAY(SELECT f FROM acemq._find_dead_letters(wanted, ids) f), wanted,
                          'dead letters and held messages')
         || acemq._listed(ARRAY(SELECT f FROM acemq._find_repairs(wanted, ids) f), wanted, 'repairs');
-    ids := ARRAY(SELECT wanted UNION SELECT s.message_id FROM unnest(stored) s WHERE s.message_id IS NOT NULL);
+    ids := ARRAY(SELECT unnest(spellings)
+                 UNION SELECT s.message_id FROM unnest(stored) s WHERE s.message_id IS NOT NULL);
 
     RETURN QUERY
     -- The keys that one call finds are held in memory together, and every consumer may have one for every message.
@@ -93,7 +95,7 @@ BEGIN
                    GROUP BY number / 100),
     others AS (SELECT k.* FROM parts, acemq._find_handled(part) k
                UNION ALL SELECT * FROM acemq._find_application_keys(ids)
-               UNION ALL SELECT * FROM acemq._find_stops(wanted)
+               UNION ALL SELECT stop.* FROM unnest(spellings) spelling, acemq._find_stops(spelling) stop
                UNION ALL SELECT * FROM acemq._find_runs(wanted))
     SELECT * FROM (
         SELECT * FROM unnest(stored)

@@ -12,8 +12,10 @@ AS $$
              SELECT id, name, key, state, started_at, finished_at, problem, failed_at, failure,
                     steps -> step_index ->> 'name' AS step
              FROM acemq.saga_run LEFT JOIN acemq.saga USING (name, version)
-             WHERE id = %1$L::uuid OR correlation_id = %2$L OR key = %2$L AND name = ANY (ARRAY(SELECT name FROM acemq.saga))
-             $q$, substring($1 FROM '^([0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12})([:][0-9]+)*$'), $1), 'saga_run'))
+             WHERE id = %1$L::uuid OR correlation_id = ANY (%2$L::text[])
+                OR key = ANY (%2$L::text[]) AND name = ANY (ARRAY(SELECT name FROM acemq.saga))
+             $q$, substring($1 FROM '^([0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12})([:][0-9]+)*$'),
+             acemq._id_spellings($1)), 'saga_run'))
          AS r (id text, name text, key text, state text, started_at timestamptz, finished_at timestamptz, problem text,
                failed_at text, failure text, step text)
 $$;

@@ -1,8 +1,18 @@
 -- The rows of find_message() that stand for a row of a view.
 --
 -- One key can have millions.  So each function returns the rows that matter most first, and
--- _listed() cuts them off.  `ids` are those that the search has found in the outbox, because a
--- consumer's row may lack the key or correlation id of the sender's.
+-- _listed() cuts them off.  `ids` are the spellings of the id, and those that the search has found in
+-- the outbox, because a consumer's row may lack the key or correlation id of the sender's.
+
+-- Programs print a UUID in small letters or in capitals, so an id is looked up in both.
+CREATE OR REPLACE FUNCTION acemq._id_spellings(id text) RETURNS text[] LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF id COLLATE "C" !~* '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN
+        RETURN ARRAY[id];
+    END IF;
+    RETURN ARRAY(SELECT DISTINCT unnest(ARRAY[id, lower(id COLLATE "C"), upper(id COLLATE "C")]));
+END $$;
+COMMENT ON FUNCTION acemq._id_spellings IS 'internal: the texts that a message id or correlation id stands for';
 
 -- As in core/message/key_hash.c, a UUID may have capitals, and a whole number may end in ".0".
 CREATE OR REPLACE FUNCTION acemq._key_spellings(key text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
@@ -66,9 +76,11 @@ AS $$
              SELECT id, message_id, exchange, routing_key, ordering_key, attempts, last_error, created_at,
                     not_before, ladder_due_at, retired_at, published_at,
                     properties IS NOT NULL AND num_nonnulls(mandatory, reply_to) = 0 AS is_copy
-             FROM acemq.outbox WHERE %L IN (message_id, correlation_id, ordering_key) OR ordering_key ~* %L
+             FROM acemq.outbox
+             WHERE message_id = ANY (%1$L::text[]) OR correlation_id = ANY (%1$L::text[])
+                OR ordering_key = %2$L OR ordering_key ~* %3$L
              ORDER BY CASE WHEN published_at IS NULL THEN id ELSE 4611686018427387904 - id END LIMIT 10001
-             $q$, id, acemq._key_spellings(id)), 'outbox'))
+             $q$, acemq._id_spellings(id), id, acemq._key_spellings(id)), 'outbox'))
          AS o (id bigint, message_id text, exchange text, routing_key text, ordering_key text,
                attempts integer, last_error text, created_at timestamptz, not_before timestamptz,
                ladder_due_at timestamptz, retired_at timestamptz, published_at timestamptz, is_copy boolean),
@@ -96,10 +108,12 @@ AS $$
            consumer, ordering_key, NULL, CASE state WHEN 'held' THEN 'held_messages' ELSE 'dead_letters' END, d.id
     FROM acemq.dead_letter d, LATERAL (SELECT CASE WHEN awaits IS NULL THEN kind ELSE 'held' END) AS s (state)
     WHERE kind <> 'retried' AND d.id = ANY (ARRAY(
-        (SELECT r.id FROM acemq.dead_letter r WHERE message_id = ANY ($2 || $1) LIMIT 10001)
+        (SELECT r.id FROM acemq.dead_letter r WHERE message_id = ANY ($2) LIMIT 10001)
         UNION ALL
         (SELECT r.id FROM acemq.dead_letter r
-         WHERE left(correlation_id, 100) = left($1, 100) AND correlation_id = $1 LIMIT 10001)
+         WHERE left(correlation_id, 100) = ANY (ARRAY(SELECT left(unnest(acemq._id_spellings($1)), 100)))
+           AND (correlation_id IN (SELECT unnest(acemq._id_spellings($1)))) IS TRUE
+         LIMIT 10001)
         UNION ALL
         (SELECT r.id FROM acemq.dead_letter r
          WHERE acemq._folded_key(ordering_key) = (SELECT acemq._folded_key($1 COLLATE "C"))
@@ -120,12 +134,13 @@ AS $$
            format('by role "%s"', role) || CASE WHEN login <> role THEN format(' (session user "%s")', login) ELSE '' END,
            consumer, ordering_key, role, 'repairs', r.id
     FROM ((SELECT * FROM acemq.repair
-           WHERE left(message_id, 100) = ANY (ARRAY(SELECT left(unnest($2 || $1), 100)))
-             AND (message_id IN (SELECT unnest($2 || $1))) IS TRUE
+           WHERE left(message_id, 100) = ANY (ARRAY(SELECT left(unnest($2), 100)))
+             AND (message_id IN (SELECT unnest($2))) IS TRUE
            LIMIT 10001)
           UNION ALL
           (SELECT * FROM acemq.repair
-           WHERE left(correlation_id, 100) = left($1, 100) AND correlation_id = $1
+           WHERE left(correlation_id, 100) = ANY (ARRAY(SELECT left(unnest(acemq._id_spellings($1)), 100)))
+             AND (correlation_id IN (SELECT unnest(acemq._id_spellings($1)))) IS TRUE
              AND correlation_id IS DISTINCT FROM message_id
            LIMIT 10001)
           UNION ALL
