@@ -557,6 +557,7 @@ take_error(const Run *run, const ErrorData *error, int conflicts, int64 conflict
 			break;
 		case BLAME_MESSAGE:
 			attempt_take_error(attempt, error->sqlerrcode, error->message, error->context, error->funcname);
+			attempt->violated = error->constraint_name != NULL ? error->constraint_name : error->column_name;
 			log_error(attempt, error);
 			process_span_note_error(error);
 			break;

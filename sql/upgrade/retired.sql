@@ -37,6 +37,7 @@ AS $$
         '_deploy_warning(text, text)',
         '_endpoint_newer_defaults(jsonb, jsonb)',
         '_endpoint_refusal(text, acemq.message, bytea)',
+        '_error_group(text, text, text, text, boolean, text, integer, text, text)',
         '_find_dead_letters(text)',
         '_guard_new_events(text, jsonb)',
         '_guard_refusal(text, integer, bigint, jsonb)',

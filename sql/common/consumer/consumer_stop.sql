@@ -5,7 +5,7 @@
 --
 --   stopped   problem, cause, awaits (waiting.sql), and what core/verdict/stop.c needs for a skip:
 --             message, a name by which it is recognized, error, error_code, error_context,
---             http_status, key and suspect
+--             violated, http_status, key and suspect
 --   skips     such records by the names of their messages.  There can be several, because
 --             another message may stop the consumer before a skipped one has come again
 --

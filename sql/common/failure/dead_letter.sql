@@ -49,7 +49,8 @@ COMMENT ON FUNCTION acemq._dead_letter_settle IS 'internal: deletes the dead let
 -- The headers are edited here as acemq.replay() would edit them, so that a retry only has to add its time.
 -- `key` is the stored idempotency key, if the attempt came as far as that.  The caller has checked that it may write for the consumer.
 --
--- `place` is from core/verdict/verdict.c.  It has the `cause`, an endpoint's `http_status` and the `ordering_key`.
+-- `place` is from core/verdict/verdict.c.  It has the `cause`, an endpoint's `http_status`, the `ordering_key`,
+-- and the constraint or column that the handler has `violated`.
 -- For a message that waits for a release it has what that `awaits`, when it `expires`, and if it is deferred its `key`.
 -- For a dead letter that holds its key it has the `lane`, the `lane_rule`, the time `received`, and the `id` of the held
 -- message that it replaces.
@@ -157,7 +158,8 @@ BEGIN
                 acemq._held_time((place -> 'received')::bigint), c.idempotency_scope, c.idempotency_key,
                 m.version, m.routing_key,
                 acemq._error_group(c.name, m.type, kind, place ->> 'cause', jsonb_exists(place, 'awaits'),
-                                   error_code, (place ->> 'http_status')::integer, error_context, error),
+                                   error_code, (place ->> 'http_status')::integer, error_context,
+                                   place ->> 'violated', error),
                 corrected.corrected_at, corrected.first_properties, corrected.first_body,
                 corrected.first_payload)
         ON CONFLICT (id) DO NOTHING;

@@ -20,9 +20,12 @@ COMMENT ON FUNCTION acemq._without_values IS 'internal: the text of an error wit
 
 -- An error that was raised is known by its code and its place, and an endpoint's by its status.  Any
 -- other failure, such as a rejection, has only its text to tell it from the next.
+--
+-- One statement can break several constraints, so the `violated` constraint or column counts too.
+-- test_drain() records neither that nor a place, but the text of such an error has names and no values.
 CREATE OR REPLACE FUNCTION acemq._error_group(
     consumer text, type text, kind text, cause text, is_waiting boolean, error_code text,
-    http_status integer, error_context text, error text)
+    http_status integer, error_context text, violated text, error text)
     RETURNS text LANGUAGE plpgsql IMMUTABLE
 AS $$
 DECLARE
@@ -31,7 +34,11 @@ DECLARE
     is_located constant boolean :=
         error_code IS NOT NULL AND error_context IS NOT NULL OR cause = 'failed' AND http_status IS NOT NULL;
 BEGIN
-    IF is_located IS NOT TRUE THEN
+    IF violated IS NOT NULL THEN
+        facts := facts || violated;
+    ELSIF starts_with(error_code, '23') AND error_context IS NULL THEN
+        facts := facts || error;
+    ELSIF is_located IS NOT TRUE THEN
         facts := facts || acemq._without_values(error, cause IS NOT DISTINCT FROM 'invalid');
     END IF;
     RETURN to_hex(hash_array_extended(facts, 0));
