@@ -109,3 +109,31 @@ label_charset(WireBytes content_type, WireBytes content_encoding)
 	}
 	return NULL;
 }
+
+WireBytes
+content_type_for_utf8_json(WireBytes content_type)
+{
+	WireBytes rest = content_type;
+	char *kept;
+	int len = 0;
+
+	if (!content_type_is_json(content_type))
+		return wire_bytes("application/json");
+	kept = palloc(content_type.len);
+	while (rest.len > 0)
+	{
+		const char *start = rest.data;
+		bool is_charset = is_one_of(next_word(&rest), "charset");
+		bool is_outdated = is_charset && !is_one_of(next_word(&rest), "utf-8 utf8");
+
+		/* A closing quote belongs to the word before it. */
+		if (rest.len > 0 && *rest.data == '"')
+			rest = (WireBytes){rest.data + 1, rest.len - 1};
+		if (!is_outdated)
+		{
+			memcpy(kept + len, start, rest.data - start);
+			len += (int) (rest.data - start);
+		}
+	}
+	return (WireBytes){kept, len};
+}

@@ -20,6 +20,9 @@ extern const char *label_charset(WireBytes content_type, WireBytes content_encod
 extern bool content_type_is_json(WireBytes content_type);
 extern bool content_type_is_generic(WireBytes content_type);
 
+/* For a new body of JSON in UTF-8: a JSON content type without any other charset, or else application/json. */
+extern WireBytes content_type_for_utf8_json(WireBytes content_type);
+
 /* Is it this media type, whatever its case and parameters? */
 extern bool content_type_is(WireBytes content_type, const char *media_type);
 

@@ -32,9 +32,8 @@ is_updated(void)
 void
 repair_check(const char *queue, const Received *message, Datum payload)
 {
-	Content unread = {.body = wire_bytes("")};
 	Oid types[] = {TEXTOID, message_type(), JSONBOID};
-	Datum values[] = {CStringGetTextDatum(queue), message_value(message, &unread, queue, false), payload};
+	Datum values[] = {CStringGetTextDatum(queue), message_value(message, NULL, queue, false), payload};
 	AsOwner save;
 
 	if (!is_updated())

@@ -274,11 +274,7 @@ choose_batch(Replay *replay, Batch *batch)
 static void
 describe_new_body(WireProperties *properties)
 {
-	WireBytes type = properties->content_type;
-
-	/* A type such as application/cloudevents+json stays, unless it has parameters: they may name a charset. */
-	if (!content_type_is_json(type) || memchr(type.data, ';', type.len) != NULL)
-		properties->content_type = wire_bytes(payload_default_content_type(PAYLOAD_JSONB));
+	properties->content_type = content_type_for_utf8_json(properties->content_type);
 	properties->content_encoding = WIRE_ABSENT;
 	properties_remove_header(properties, HEADER_COMPRESSION);
 	properties_remove_header(properties, "x-acemq-claim");

@@ -50,7 +50,7 @@ def test_a_correction_that_breaks_the_schema_of_its_version_is_refused(db, opera
             (2, "application/json", "q")]
         error = error_of(operator, f"""SELECT acemq.dead_letter_retry(id, '{{"cents": 4500}}') FROM acemq.{view}""")
         assert error.pgcode == "22023" and "order" in error.diag.message_primary.partition(": ")[2]
-        assert "payload ||" in error.diag.message_hint
+        assert "whole payload" in error.diag.message_hint
         assert operator(f"""SELECT acemq.dead_letter_check(id, '{{"cents": 4500}}'),
                                    acemq.dead_letter_check(id, payload || '{{"cents": 4500}}') FROM acemq.{view}""",
                         before="SET TRANSACTION READ ONLY;") == [(error.diag.message_primary, None)]

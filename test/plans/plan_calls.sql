@@ -194,6 +194,9 @@ SELECT acemq.dead_letter_restore(currval('acemq.dead_letter_id_seq'));
 :holder; SELECT acemq.dead_letter_check_text(0, '2');
 SELECT acemq.dead_letter_correct(id, '2', token::text) FROM acemq.dead_letter WHERE id = 0;
 SELECT acemq.dead_letter_change(id, token::text, 'discard') FROM acemq.dead_letter WHERE id = 0;
+-- == correct_claim_check
+:holder; UPDATE acemq.dead_letter SET claim = 'claim' WHERE id = 0;
+SELECT acemq.dead_letter_check(0, '2');
 -- == dead_letter_ids
 SELECT acemq.dead_letter_ids(), acemq.dead_letter_ids(0, 10, 'group');
 -- == first_bodies

@@ -4,8 +4,9 @@ import json
 
 import pytest
 
-from consuming import WAIT, call, handler, publish, role
+from consuming import WAIT, await_effects, call, consume, handler, publish, role
 from failures import error_of
+from repairing import CONTENT_TYPES, ENCRYPTED, FRAME
 
 SCHEMA = json.dumps({"type": "object", "required": ["order"]})
 
@@ -31,3 +32,31 @@ def test_a_slip_stays_in_its_queue_and_repairs_are_recorded(db, has_consumer):
         assert db.sql("SELECT message_id, state, place, role FROM acemq.find_message_rows('ann')") == [
             ("m1", "corrected", "queue q.dlq", operator), ("m2", "discarded", "queue q.dlq", operator)]
     assert json.loads(db.vhost.get("q", WAIT).body) == {"order": 8}
+
+
+def test_a_harmful_correction_is_refused(db):
+    consume(db, idempotency_key="payload:payment", dead_letters="queue")
+    publish(db, {"payment": 1})
+    await_effects(db, 1)
+    claim = bytes(db.value("SELECT acemq.claim_check_encode(%s, 0)", (FRAME,)))
+    publish(db, FRAME, "q.dlq", message_id="encrypted", content_type=ENCRYPTED)
+    publish(db, claim, "q.dlq", message_id="claimed")
+    publish(db, {"payment": 2}, "q.dlq", message_id="plain")
+
+    for message_id, payload, reason in (("encrypted", {"payment": 3}, "encrypted"),
+                                        ("claimed", {"payment": 3}, "encrypted"),
+                                        ("plain", '{"payment": 3}', "string"), ("plain", {"payment": 1}, '"q:1"')):
+        error = error_of(call, db, "resend", "q.dlq", message_id, json.dumps(payload), with_hint=True)
+        assert error.pgcode == "22023" and reason in error.diag.message_primary
+    assert call(db, "resend", "q.dlq", "plain", '{"payment": 3}')
+    assert await_effects(db, 2)[1]["payload"] == {"payment": 3}
+    assert call(db, "resend", "q.dlq", "encrypted")
+
+
+def test_a_resent_message_keeps_its_json_content_type(db):
+    db.vhost.declare("q.dlq")
+    db.vhost.declare("q")
+    for label, kept in CONTENT_TYPES.items():
+        publish(db, b"{}", "q.dlq", message_id="m1", content_type=label)
+        assert call(db, "resend", "q.dlq", "m1", "[]")
+        assert db.vhost.get("q", WAIT).properties.content_type == kept

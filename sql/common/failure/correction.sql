@@ -1,7 +1,7 @@
 -- Correcting the payload of a dead letter or a held message.
 --
--- A correction must pass the check that its consumer would make.  A type may have no schema, so the
--- first body is kept too: see first_body.sql.
+-- A correction must pass the check that its consumer would make, and those of correction_refusals.sql.
+-- A type may have no schema, so the first body is kept too: see first_body.sql.
 --
 -- A correction comes either as a `payload`, whose fields jsonb has sorted, or as a `body`, which keeps
 -- its bytes.  The other of the two arguments is null.
@@ -69,8 +69,8 @@ CREATE OR REPLACE FUNCTION acemq._refuse_correction(breach text) RETURNS void LA
 BEGIN
     IF breach IS NOT NULL THEN
         RAISE invalid_parameter_value USING MESSAGE = breach, DETAIL = 'The message is unchanged.',
-            HINT = 'Argument "payload" replaces the whole payload.  To change some of its fields, '
-                   'pass payload || ''{"name": value}''.';
+            HINT = 'Argument "payload" replaces the whole payload, so it also needs the fields that '
+                   'do not change.';
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._refuse_correction IS 'internal: raises the error for a breach, if there is one';
@@ -98,8 +98,9 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._is_undo IS 'internal: whether a correction only undoes the earlier ones';
 
--- `c` is the consumer that would get the row.
-CREATE OR REPLACE FUNCTION acemq._new_body_breach(c acemq.consumer, d acemq.dead_letter, body bytea)
+-- `c` is the consumer that would get the row.  `payload` is `body` as jsonb, if that can hold it.
+CREATE OR REPLACE FUNCTION acemq._new_body_breach(
+    c acemq.consumer, d acemq.dead_letter, payload jsonb, body bytea)
     RETURNS text LANGUAGE plpgsql
 AS $$
 BEGIN
@@ -107,6 +108,7 @@ BEGIN
         PERFORM acemq._refuse('54000', 'payload', 'is too large',
                               'Pass a smaller payload, or raise acemq.max_body_size.');
     END IF;
+    PERFORM acemq._refuse_harm_to_row(c, d, payload);
     IF NOT EXISTS (SELECT FROM acemq.schema_validator v WHERE v.subject = d.type COLLATE "C") THEN
         RETURN NULL;  -- This spares reading its headers.
     END IF;
@@ -151,10 +153,14 @@ BEGIN
         RETURN acemq._restored_row(caller, d);
     ELSIF body IS NULL THEN
         body := convert_to(payload::text, 'UTF8');
+    ELSIF body = d.body
+          AND acemq._amqp_describe_json(d.properties) = acemq._amqp_edit_headers(d.properties, '{}', '') THEN
+        PERFORM acemq._refuse('22023', 'payload', 'is the body that the message already has',
+                              'To retry it unchanged, call acemq.dead_letter_retry().');
     ELSE
         payload := (acemq._parse_payload(acemq._without_bom(body))).payload;
     END IF;
-    PERFORM acemq._refuse_correction(acemq._new_body_breach(c, d, body));
+    PERFORM acemq._refuse_correction(acemq._new_body_breach(c, d, payload, body));
     IF d.first_body IS NULL THEN
         d.first_properties := d.properties;
         d.first_body := d.body;
@@ -172,7 +178,7 @@ BEGIN
     PERFORM acemq._record_row_repair(caller, 'corrected', d);
     -- The log outlasts the record.
     RAISE LOG 'acemq: role "%" (session user "%") retries message % of consumer "%" with a new payload',
-        caller, session_user, coalesce(to_json(left(d.message_id, 255)), 'null'), d.consumer;
+        caller, session_user, coalesce(to_json(acemq._shortened(d.message_id, 255)), 'null'), d.consumer;
     RETURN d;
 END $$;
 COMMENT ON FUNCTION acemq._corrected_row IS
@@ -195,8 +201,12 @@ BEGIN
     c := acemq._dead_letter_destination(caller, d);
     IF acemq._is_undo(d, payload, body) THEN
         RETURN NULL;
+    ELSIF body IS NULL THEN
+        body := convert_to(payload::text, 'UTF8');
+    ELSE
+        payload := (acemq._parse_payload(acemq._without_bom(body))).payload;
     END IF;
-    RETURN acemq._new_body_breach(c, d, coalesce(body, convert_to(payload::text, 'UTF8')));
+    RETURN acemq._new_body_breach(c, d, payload, body);
 END $$;
 COMMENT ON FUNCTION acemq._check_row IS 'internal: the checks of _corrected_row(), without its changes';
 

@@ -136,15 +136,42 @@ END $$;
 COMMENT ON FUNCTION acemq._amqp_edit_headers IS
     'internal: encoded properties without some headers and with other, encoded ones; null if they exceed a frame';
 
--- A type such as application/cloudevents+json stays, unless it has parameters: they may name a charset.
+CREATE OR REPLACE FUNCTION acemq._amqp_content_type(properties bytea) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN get_byte(properties, 0) & 128 <> 0
+                THEN encode(substr(properties, 4, get_byte(properties, 2)), 'escape') END
+$$;
+COMMENT ON FUNCTION acemq._amqp_content_type IS
+    'internal: the content type of encoded properties, with escapes for what is not ASCII, or null';
+
+-- As content_type_for_utf8_json() in core/wire/label.c.
+CREATE OR REPLACE FUNCTION acemq._type_for_utf8_json(content_type text) RETURNS text
+    LANGUAGE plpgsql IMMUTABLE
+AS $$
+DECLARE
+    separator constant text := E'[ \t,;=":]';
+    word constant text := E'[^ \t,;=":]*';
+    charset constant text := format('%1$s+charset(%1$s+%2$s"{0,1}|$)', separator, word);
+    parameter text;
+BEGIN
+    IF concat(content_type) COLLATE "C" !~* format('^%1$s*%2$s[/+]json(%1$s|$)', separator, word) THEN
+        RETURN 'application/json';
+    END IF;
+    FOR parameter IN SELECT (regexp_matches(content_type COLLATE "C", '(' || charset || ')', 'gi'))[1] LOOP
+        CONTINUE WHEN parameter COLLATE "C" ~* (separator || 'utf-{0,1}8"{0,1}$');
+        -- A quote at its beginning closes the value of the parameter before it.
+        content_type := replace(content_type, ltrim(parameter, '"'), '');
+    END LOOP;
+    RETURN content_type;
+END $$;
+COMMENT ON FUNCTION acemq._type_for_utf8_json IS
+    'internal: a JSON content type without any charset but UTF-8, or else application/json';
+
 CREATE OR REPLACE FUNCTION acemq._amqp_describe_json(properties bytea) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
 DECLARE
     flags constant integer := get_byte(properties, 0);
-    content_type bytea := CASE WHEN flags & 128 <> 0 THEN substr(properties, 4, get_byte(properties, 2)) ELSE '' END;
+    content_type constant bytea :=
+        decode(acemq._type_for_utf8_json(acemq._amqp_content_type(properties)), 'escape');
 BEGIN
-    IF encode(content_type, 'escape') COLLATE "C" !~* '^[^;]*[/+]json *$' THEN
-        content_type := 'application/json';
-    END IF;
     RETURN acemq._amqp_edit_headers(
         set_byte(substr(properties, 1, 2), 0, (flags | 128) & 191) || substr(int4send(octet_length(content_type)), 4)
         || content_type || substr(properties, acemq._amqp_headers_start(properties) + 1), '{compression, x-acemq-claim}', '');

@@ -5,6 +5,9 @@ CREATE OR REPLACE FUNCTION acemq._check_resent_payload(queue text, m acemq.messa
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+    PERFORM acemq._refuse_if_encrypted(m.content_type, m.body),
+            acemq._refuse_if_string(m.payload, m.body, payload);
+    PERFORM acemq._refuse_if_duplicate(c, m, payload) FROM acemq.consumer c WHERE c.queue = $1;
     PERFORM acemq._refuse_correction(refusal.message)
     FROM (SELECT) AS message LEFT JOIN acemq.consumer c ON c.queue = $1,
          acemq._body_refusal(c, m, convert_to(payload::text, 'UTF8')) refusal
