@@ -44,7 +44,7 @@ AS $$
              SELECT jsonb_agg(counted)::text FROM (
                  SELECT c.id, c.name, page.* FROM acemq.consumer c, LATERAL (
                      SELECT count(*) AS keys, (array_agg(id))[1] AS first_id,
-                            (array_agg(left(ordering_key, 255)))[1] AS first_key
+                            (array_agg(acemq._shortened(ordering_key, 255)))[1] AS first_key
                      FROM (SELECT * FROM acemq._long_postponed(c.id, '-infinity') LIMIT 1000) postponed) page
                  WHERE keys > 0) counted
              $q$, VARIADIC ARRAY['dead_letter', 'consumer']),
