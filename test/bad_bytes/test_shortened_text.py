@@ -26,7 +26,7 @@ def test_no_character_is_cut(encoded_db):
         assert "€€" in db.value("SELECT detail FROM acemq.doctor() WHERE \"check\" = 'held keys'")
         call(db, "dead_letter_discard", letter["id"])
 
-        for options in ({text: 1},):
+        for options in ({text: 1}, {"on_error": text}):
             error = error_of(call, db, "consumer_define", "c", "q", "handle_q", json.dumps(options, ensure_ascii=False))
             assert error.pgcode == "22023" and "€€" in error.diag.message_primary
         error = error_of(call, db, "outbox_add", "", "q", json.dumps({text: 1}, ensure_ascii=False), type="closed")

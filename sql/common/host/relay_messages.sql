@@ -110,7 +110,7 @@ BEGIN
     END IF;
     INSERT INTO acemq.outbox (message_id, exchange, routing_key, content_type, properties, body,
                               not_before, mandatory)
-    VALUES (coalesce(nullif(left(message_id, 255), ''), gen_random_uuid()::text), '',
+    VALUES (coalesce(nullif(acemq._shortened(message_id, 255), ''), gen_random_uuid()::text), '',
             CASE kind WHEN 'retry' THEN c.queue WHEN 'dead_lettered' THEN c.queue || '.dlq'
                       WHEN 'parked' THEN c.queue || '.parked' WHEN 'reply' THEN reply_to END,
             '', properties, body, clock_timestamp() + nullif(delay_us, 0) * interval '1 us',

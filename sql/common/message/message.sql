@@ -68,6 +68,6 @@ BEGIN
 EXCEPTION WHEN data_exception OR program_limit_exceeded OR out_of_memory OR feature_not_supported
                OR internal_error THEN
     GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
-    problem := concat_ws(': ', SQLERRM, nullif(left(detail, 200), ''));
+    problem := concat_ws(': ', SQLERRM, nullif(acemq._shortened(detail, 200), ''));
 END $$;
 COMMENT ON FUNCTION acemq._parse_payload IS 'internal: UTF-8 as JSON, or why it is none';

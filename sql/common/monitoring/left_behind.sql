@@ -39,7 +39,7 @@ BEGIN
             CASE WHEN last.name IS NULL THEN 'If an application should read the queue, start it.' END,
             CASE WHEN last.name IS NULL AND NOT is_declared THEN acemq._move_messages_hint(u.name)
                  ELSE 'To handle the messages in SQL, run ' || acemq._statement(
-                     'consumer_define', acemq._literal('drain ' || left(u.name, 30)), acemq._literal(u.name),
+                     'consumer_define', acemq._literal('drain ' || acemq._shortened(u.name, 30)), acemq._literal(u.name),
                      CASE WHEN last.name IS NULL THEN acemq._literal('YOUR_HANDLER')
                           ELSE acemq._literal(acemq._consumer_signature(last)) || '::regprocedure, ' || acemq._literal(
                               (acemq._options_to_recreate(last)
