@@ -60,7 +60,7 @@ DECLARE
                 ('{2, 1, 0}', false, '{declaration_result}'),
                 ('{3, 0, 0}', false, '{consumer_position, dead_letter, deploy_schema}'),
                 ('{4, 0, 0}', false, '{consumer, consumer_position, dead_letter, deploy_schema, settings}'),
-                ('{5, 0, 0}', false, '{dead_letter}')
+                ('{5, 0, 0}', false, '{consumer, dead_letter}')
             ) AS migrations (release, readable, tables), unnest(tables::text[]) name
             WHERE release::integer[] > installed_release GROUP BY name) altered);
     changed_views constant oid[] := ARRAY(

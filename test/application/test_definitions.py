@@ -54,7 +54,8 @@ CONSUMERS = {
     "payloads": ("payloads", "handle(jsonb[])", {"prefetch": 100}),
     "quick": ("quick", "handle(bytea)", {"retry_delay_max": "1 ms", "on_error": "stop", "stop_after": 3}),
     "reader": ("log", "handle(acemq.message)", {
-        "stream_offset": "2020-01-02 03:04+09", "on_error": "skip", "idempotency_key": "id"}),
+        "stream_offset": "2020-01-02 03:04+09", "on_error": "skip", "idempotency_key": "id",
+        "events": ["it's", "order.placed"]}),
     "step": ("line.first", '"My App"."it\'s"(jsonb)', {"mode": "step", "pipeline": "line", "slip_form": "route"}),
 }
 

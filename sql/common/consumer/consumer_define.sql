@@ -17,6 +17,9 @@ BEGIN
             RAISE invalid_parameter_value USING
                 MESSAGE = format('unrecognized key in argument "options": "%s"', acemq._shortened(option, 100)),
                 HINT = format('Valid keys: %s.', array_to_string(known, ', '));
+        ELSIF option = 'events' AND value <> 'null' THEN
+            options := options || jsonb_build_object(option, acemq._checked_events(value));
+            CONTINUE;
         END IF;
         PERFORM acemq._consumer_require(jsonb_typeof(value) NOT IN ('object', 'array'), option, value,
                                         'Use a string, a number or a boolean.');

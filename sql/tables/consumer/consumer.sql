@@ -41,6 +41,7 @@ CREATE TABLE acemq.consumer (
     shared_calls      integer,
     given_options     text[] COLLATE "C",
     deferred          jsonb,
+    events            text[] COLLATE "C",
     CONSTRAINT consumer_pkey PRIMARY KEY (name)
 );
 COMMENT ON TABLE acemq.consumer IS
@@ -102,6 +103,8 @@ COMMENT ON COLUMN acemq.consumer.given_options IS
     'before 4.0.0';
 COMMENT ON COLUMN acemq.consumer.deferred IS
     'an object whose keys are the types and routing keys of consumer_defer(); null: none';
+COMMENT ON COLUMN acemq.consumer.events IS
+    'the types and routing keys of the messages that a stream reader handles; null: all';
 
 CREATE FUNCTION acemq._consumer_moved_back() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN END';
 CREATE TRIGGER moved_back AFTER UPDATE OR DELETE ON acemq.consumer

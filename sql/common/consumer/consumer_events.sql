@@ -1,0 +1,35 @@
+-- The option "events": which messages a stream reader handles.  It passes over the others, which
+-- only move its position.
+
+-- The names are sorted, so that their order in the call does not make it another definition.
+CREATE OR REPLACE FUNCTION acemq._checked_events(given jsonb) RETURNS jsonb
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    hint constant text := 'Pass a JSON array of types or routing keys, such as ["order.placed"].';
+    events text[];
+BEGIN
+    PERFORM acemq._consumer_require(jsonb_typeof(given) = 'array', 'events', given, hint);
+    PERFORM acemq._consumer_require(given <> '[]', 'events', given,
+        'Name at least one type or routing key.  To handle all messages, leave the option out.');
+    PERFORM acemq._consumer_require(jsonb_typeof(event) = 'string', 'events', given, hint)
+    FROM jsonb_array_elements(given) event;
+
+    events := ARRAY(SELECT DISTINCT jsonb_array_elements_text(given) COLLATE "C" ORDER BY 1);
+    PERFORM acemq._check_event_name('events', event) FROM unnest(events) event;
+    RETURN to_jsonb(events);
+END
+$$;
+COMMENT ON FUNCTION acemq._checked_events IS
+    'internal: checks the option "events", and returns it as it is stored';
+
+-- A deferred event is not passed over, because it would never reach the release that handles it.
+CREATE OR REPLACE FUNCTION acemq._passes_over(c acemq.consumer, type text, routing_key text)
+    RETURNS boolean LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT c.events IS NOT NULL
+           AND NOT c.events && ARRAY[type, routing_key] COLLATE "C"
+           AND jsonb_exists_any(c.deferred, ARRAY[type, routing_key]) IS NOT TRUE
+$$;
+COMMENT ON FUNCTION acemq._passes_over IS
+    'internal: whether a stream reader leaves out a message with this type and routing key';
