@@ -4,25 +4,33 @@
 -- records a failure or a repair gives the row a new token.  A condition on the token in the caller's
 -- query would not do: that reads its snapshot before the call waits for the row.
 
--- The caller's next step finds the row locked, and so cannot wait for a handler that has taken it.
-CREATE OR REPLACE FUNCTION acemq._lock_if_unchanged(
-    caller name, id bigint, token text, must_be_idle boolean)
+-- A whole group may be changed with this, so it reads no more of a row than it needs.  The change that
+-- follows checks the privileges.  It finds the row locked, and so cannot wait for a handler that has it.
+CREATE OR REPLACE FUNCTION acemq._lock_if_unchanged(id bigint, token text, must_be_idle boolean)
     RETURNS boolean LANGUAGE plpgsql
 AS $$
 DECLARE
-    d acemq.dead_letter;
+    seen record;
 BEGIN
-    IF must_be_idle THEN
+    -- The token is as in dead_letter_columns.sql.
+    SELECT d.consumer_id, d.lane, d.taken_until INTO seen FROM acemq.dead_letter d
+    WHERE d.id = $1 AND coalesce(d.token::text, 'none') = $2;
+    IF NOT FOUND THEN
+        PERFORM acemq._require('id', id), acemq._require('token', token);
+        RETURN false;
+    ELSIF must_be_idle AND seen.taken_until IS NOT NULL THEN
         PERFORM acemq._await_taken_row(id);
     END IF;
-    d := acemq._dead_letter_lock(caller, id);
-    -- As in dead_letter_columns.sql.
-    IF d.id IS NULL OR coalesce(d.token::text, 'none') <> token COLLATE "C" THEN
-        RETURN false;
-    ELSIF must_be_idle AND d.taken_until > clock_timestamp() THEN
+    -- The consumer is locked before its row, as in _dead_letter_lock().
+    IF seen.lane IS NOT NULL THEN
+        PERFORM acemq._announce_held_change(seen.consumer_id);
+    END IF;
+    SELECT d.consumer_id, d.lane, d.taken_until INTO seen FROM acemq.dead_letter d
+    WHERE d.id = $1 AND coalesce(d.token::text, 'none') = $2 FOR UPDATE;
+    IF must_be_idle AND seen.taken_until > clock_timestamp() THEN
         PERFORM acemq._refuse_running_row(id);
     END IF;
-    RETURN true;
+    RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION acemq._lock_if_unchanged IS 'internal: locks a row, and tells whether it has this token';
 
@@ -32,9 +40,8 @@ CREATE OR REPLACE FUNCTION acemq._dead_letter_change(
     SET enable_seqscan = off SET jit = off
 AS $$
 BEGIN
-    PERFORM acemq._require('token', token),
-            acemq._require_one_of('action', action COLLATE "default", '{retry, discard, restore}');
-    IF NOT acemq._lock_if_unchanged(caller, id, token COLLATE "default", action COLLATE "C" <> 'retry') THEN
+    PERFORM acemq._require_one_of('action', action COLLATE "default", '{retry, discard, restore}');
+    IF NOT acemq._lock_if_unchanged(id, token COLLATE "default", action COLLATE "C" <> 'retry') THEN
         RETURN false;
     END IF;
     RETURN CASE action COLLATE "C"
@@ -59,7 +66,7 @@ DECLARE
     body constant bytea := acemq._json_body(payload COLLATE "default");
 BEGIN
     IF token IS NOT NULL THEN
-        IF NOT acemq._lock_if_unchanged(caller, id, token COLLATE "default", true) THEN
+        IF NOT acemq._lock_if_unchanged(id, token COLLATE "default", true) THEN
             RETURN false;
         END IF;
     END IF;
