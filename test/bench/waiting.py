@@ -67,8 +67,11 @@ def rate_until(database: Database, is_over: Callable[[], bool]) -> float:
 
 
 def rate_after_many(stage: Stage, database: Database, way: keyed.Way, has_keys: bool, has_snapshot: bool) -> float:
-    """Deleting the first rows leaves the same entries in the indexes as releasing them."""
-    gone, count = stage.size(RELEASED), stage.size(5_000)
+    """Deleting the first rows leaves the same entries in the indexes as releasing them.
+
+    Without a snapshot a vacuum removes those, so that side needs no such rows.
+    """
+    gone, count = stage.size(RELEASED) if has_snapshot else 0, stage.size(5_000)
     with deferred(stage, database, way, gone + count, has_keys), contextlib.closing(database.connect()) as dump:
         if has_snapshot:
             fetch(dump, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
