@@ -343,7 +343,8 @@ class DefaultHistory(History):
         self.rest()
         for message_id in self.unordered & self.model.bad:
             self.fix(message_id)
-        self.site.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters WHERE ordering_key IS NULL")
+        self.site.sql("SELECT acemq.dead_letter_retry(id) FROM acemq.dead_letters"
+                      " WHERE ordering_key IS NULL AND cause <> 'discarded'")
         super().finish()
 
 
