@@ -43,8 +43,11 @@ OMISSIONS = {
         ["declare_exchange('by', type => 'headers')", """bind('a', 'by', '', arguments => '{"k": 1}')"""],
         ["""unbind('a', 'by', '', arguments => '{"k": 1}')"""]),
     "odd characters": ([*BILLING, f"bind('a', 'orders', {ODD})"], BILLING,
-                       [r"bind('a', 'orders', E'it''s\n\077')", r"consumer_defer('billing', E'it''s\n\077')"],
-                       [r"unbind('a', 'orders', E'it''s\n\077')"])}
+                       [r"bind('a', 'orders', E'it''s\n\077')"], [r"unbind('a', 'orders', E'it''s\n\077')"]),
+    "odd characters that can be deferred": (
+        [*BILLING, "bind('a', 'orders', 'it''s?')"], BILLING,
+        [r"bind('a', 'orders', E'it''s\077')", r"consumer_defer('billing', E'it''s\077')"],
+        [r"unbind('a', 'orders', E'it''s\077')"])}
 
 # id: (a file, the next one)
 HARMLESS = {

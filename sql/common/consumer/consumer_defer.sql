@@ -2,29 +2,43 @@
 -- of their messages.
 
 -- A name is compared byte by byte, so one with a slip of the hand would match no message.
-CREATE OR REPLACE FUNCTION acemq._check_event_name(argument text, event text) RETURNS void
-    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+CREATE OR REPLACE FUNCTION acemq._event_name_fault(event text, OUT problem text, OUT hint text)
+    LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     -- These match bytes of UTF-8 in hexadecimal, which is the same in every database encoding.
     spaces constant text := '(20|c2a0|e2808[0-9ab]|e280a[89f]|e38080|efbbbf)';
     quotes constant text := '(22|27|60|e2809[89acde]|c2ab|c2bb)';
-    bytes text;
+    bytes constant text := encode(convert_to(event, 'UTF8'), 'hex');
+BEGIN
+    IF bytes ~ '^(..)*([01].|7f|c2[89].)' THEN
+        problem := 'has a control character';
+        hint := 'Remove it.  It may be the carriage return of a Windows file.';
+    ELSIF bytes ~ format('^%s|%1$s$', spaces) THEN
+        problem := 'begins or ends with white space';
+        hint := 'Pass the type or routing key exactly as the messages have it.';
+    ELSIF bytes ~ format('^%s.*%1$s$', quotes) THEN
+        problem := 'is enclosed in quotes';
+        hint := 'Pass the type or routing key without them.';
+    ELSIF event COLLATE "C" ~ '([*]|(^|[.])#)($|[.])' THEN
+        problem := 'has a wildcard';
+        hint := 'Name each type or routing key by itself.';
+    END IF;
+END
+$$;
+COMMENT ON FUNCTION acemq._event_name_fault IS
+    'internal: why a text cannot be meant as one type or routing key; nulls if it can';
+
+CREATE OR REPLACE FUNCTION acemq._check_event_name(argument text, event text) RETURNS void
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    fault record;
 BEGIN
     PERFORM acemq._check_broker_name(argument, event);
-    bytes := encode(convert_to(event, 'UTF8'), 'hex');
-    IF bytes ~ '^(..)*([01].|7f|c2[89].)' THEN
-        PERFORM acemq._refuse('22023', argument, 'has a control character',
-                              'Remove it.  It may be the carriage return of a Windows file.');
-    ELSIF bytes ~ format('^%s|%1$s$', spaces) THEN
-        PERFORM acemq._refuse('22023', argument, 'begins or ends with white space',
-                              'Pass the type or routing key exactly as the messages have it.');
-    ELSIF bytes ~ format('^%s.*%1$s$', quotes) THEN
-        PERFORM acemq._refuse('22023', argument, 'is enclosed in quotes',
-                              'Pass the type or routing key without them.');
-    ELSIF event COLLATE "C" ~ '([*]|(^|[.])#)($|[.])' THEN
-        PERFORM acemq._refuse('22023', argument, 'has a wildcard',
-                              'Name each type or routing key by itself.');
+    fault := acemq._event_name_fault(event);
+    IF fault.problem IS NOT NULL THEN
+        PERFORM acemq._refuse('22023', argument, fault.problem, fault.hint);
     ELSIF strpos(event COLLATE "C", ',') > 0 THEN
         RAISE NOTICE 'the event "%" has a comma, and counts as one name', event
             USING HINT = 'If you meant several events, name each by itself.';

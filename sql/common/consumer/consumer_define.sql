@@ -39,8 +39,8 @@ END
 $$;
 COMMENT ON FUNCTION acemq._consumer_given_options IS 'internal: checks the keys and types of options, and drops those that are null';
 
--- `old` is the consumer as a release before 4.0.0 has stored it.  If both defaults apply, the first
--- option undoes both.
+-- `old` is the consumer as a release before 4.0.0 has stored it, or a stream reader from before 5.0.0.
+-- If both defaults apply, the first option undoes both.
 CREATE OR REPLACE FUNCTION acemq._notice_of_new_defaults(c acemq.consumer, old acemq.consumer)
     RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -57,7 +57,7 @@ AS $$
     WHERE applies HAVING count(*) > 0
 $$;
 COMMENT ON FUNCTION acemq._notice_of_new_defaults IS
-    'internal: says which defaults of 4.0.0 change a consumer that was stored earlier';
+    'internal: says which of today''s defaults change a consumer that was stored earlier';
 
 CREATE OR REPLACE FUNCTION acemq._consumer_define(caller acemq._caller, name text, queue text, handler regproc, options jsonb)
 RETURNS void
@@ -86,7 +86,12 @@ BEGIN
     IF c.deploy IS NOT NULL AND c.queue <> existing.queue AND coalesce(c.stream_offset, existing.stream_offset) IS NULL THEN
         c.moving_from := array_remove(array_remove(c.moving_from, c.queue), existing.queue) || existing.queue;
     END IF;
-    PERFORM acemq._notice_of_new_defaults(c, existing) WHERE existing.given_options IS NULL;
+    PERFORM acemq._notice_of_new_defaults(c, existing)
+    WHERE existing.given_options IS NULL
+       OR c.stream_offset IS NOT NULL AND 'dead_letters' <> ALL (existing.given_options);
+    -- A deploy does this at its end, when it knows the predecessors.
+    PERFORM acemq._notice_of_new_events(c, existing)
+    WHERE (acemq._open_deploy()).name IS NULL AND c.queue = existing.queue;
     PERFORM acemq._consumer_update(c);
     PERFORM acemq._warn_of_kept_queue(c, is_new => false) WHERE c.queue <> existing.queue;
 

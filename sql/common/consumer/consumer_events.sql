@@ -33,3 +33,30 @@ AS $$
 $$;
 COMMENT ON FUNCTION acemq._passes_over IS
     'internal: whether a stream reader leaves out a message with this type and routing key';
+
+CREATE OR REPLACE FUNCTION acemq._event_list(events text[]) RETURNS text
+    LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT format('"%s"', array_to_string(events[1:5], '", "'))
+           || CASE WHEN cardinality(events) > 5 THEN format(' and %s more', cardinality(events) - 5)
+                   ELSE '' END
+$$;
+COMMENT ON FUNCTION acemq._event_list IS 'internal: the first few of these events, for a message';
+
+-- `old` is the reader whose position `c` continues.
+CREATE OR REPLACE FUNCTION acemq._notice_of_new_events(c acemq.consumer, old acemq.consumer)
+    RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT acemq._notice(
+        format('reader "%s" now handles only %s', c.name, acemq._event_list(c.events)),
+        'It passes over all other messages, and only a rebuild can bring those back.')
+    WHERE old.events IS NULL AND c.events IS NOT NULL;
+
+    SELECT acemq._notice(
+        format('reader "%s" now also handles %s, from its present position on', c.name,
+               acemq._event_list(array_agg(event))),
+        'It has passed over the earlier ones.  If you need them, rebuild: see docs/consumers/streams.md.')
+    FROM unnest(c.events) event WHERE acemq._passes_over(old, event, NULL) HAVING count(*) > 0;
+$$;
+COMMENT ON FUNCTION acemq._notice_of_new_events IS
+    'internal: says what it means that an existing reader gets the option "events", or another name in it';

@@ -25,7 +25,7 @@ CREATE OR REPLACE FUNCTION acemq._overlapping_consumers(groups jsonb)
     SET enable_nestloop = off
 AS $$
     WITH RECURSIVE member AS MATERIALIZED (
-        SELECT name, queue, stream_offset, value AS among
+        SELECT name, queue, stream_offset, events, value AS among
         FROM jsonb_each_text(groups) JOIN acemq.consumer ON name = key),
     bound AS MATERIALIZED (
         SELECT meant FROM acemq.declaration, acemq._without_stand_ins(definition) meant
@@ -50,7 +50,7 @@ AS $$
         WHERE one ->> 'queue' <> other ->> 'queue'
         UNION
         SELECT x.name, y.name FROM member x JOIN member y USING (among, queue)
-        WHERE x.stream_offset IS NOT NULL)
+        WHERE x.stream_offset IS NOT NULL AND (x.events && y.events) IS NOT FALSE)
     SELECT a, b
     FROM pair JOIN acemq.consumer a ON a.name = one JOIN acemq.consumer b ON b.name = other
     WHERE one < other
@@ -390,6 +390,7 @@ BEGIN
     PERFORM acemq._warn_of_splits(deploy, successions),
             acemq._warn_of_waiting_messages(deploy, successions),
             acemq._warn_of_new_readers(deploy, successions),
+            acemq._report_changed_events(successions),
             acemq._warn_of_taken_queues(deploy, successions),
             acemq._warn_of_misspelt_keys(deploy),
             acemq._warn_of_abandoned_messages(deploy);
