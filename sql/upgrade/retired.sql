@@ -131,6 +131,7 @@ AS $$
         '_endpoint_refusal(text, text, acemq.message, bytea)',
         '_has_awaited_version(uuid, text, text)',
         '_is_expired_step(text, jsonb)',
+        '_is_expired_step(text, text, jsonb)',
         '_may_be_done(text)',
         '_resume_at_known_versions()',
         '_test_endpoint_refusal(acemq.consumer, acemq.message, text, text, boolean, text)',

@@ -1,6 +1,6 @@
 DROP FUNCTION acemq._changes_view;
 
-SELECT acemq._carry_over_schemas();
+SELECT acemq._carry_over_schemas(), acemq._convert_rows();
 
 -- Close the new objects, then grant them to the roles that hold their privilege set.
 CREATE FUNCTION acemq._extension_updated(old_objects text[], grants text[]) RETURNS void

@@ -84,8 +84,8 @@ def test_a_stop_of_an_earlier_release_gets_what_it_awaits(module_db, tail, facts
     call(module_db, "schema_register_as", "paid", 1, "json-schema", "{}")
     error = f"could not be handled: {UNKNOWN}{tail}"
     of_queue, of_stream, of_handler = module_db.sql(
-        "SELECT acemq._stop_record(%s, NULL, NULL), acemq._stop_record(NULL, %s, NULL),"
-        " acemq._stop_record(%s, NULL, NULL)",
+        "SELECT acemq._converted_stop(%s, NULL, NULL), acemq._converted_stop(NULL, %s, NULL),"
+        " acemq._converted_stop(%s, NULL, NULL)",
         (json.dumps({"message": "7", "error": error}), "failed at offset 7: " + error,
          json.dumps({"error": "exhausted 1 attempt: " + error})))[0]
     assert of_queue == of_stream == {"message": "7", "error": error, "cause": "unknown_version",

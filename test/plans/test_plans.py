@@ -92,7 +92,7 @@ NOT_CALLED = [
 NOT_REACHED = [
     "_?test_|testing.c",
     # They run once, when a restored database is resumed, and are about all its runs and messages.
-    "_saga_adopt|saga.c UPDATE",
+    "_saga_adopt|saga.c UPDATE|_convert_(dead_letters|saga_runs)",
     # The others go by the primary key, with sequential scans turned off.  They follow logical replication, a table
     # that its owner has altered, an old snapshot, a row lock, a refused reply, or a message that falls due in a
     # busy lane.

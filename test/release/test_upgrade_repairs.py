@@ -1,4 +1,4 @@
-"""The dead letters of 3.0.0 get their new columns without being rewritten, and can be repaired."""
+"""The dead letters of 3.0.0 get their new columns, and can be repaired."""
 
 import struct
 
@@ -17,7 +17,6 @@ VERSIONS = [(None, 1), (b"b\x02", 2), (b"s\0\x02", 2), (b"I\0\0\0\x02", 2), (b"l
 ERRORS = ["the handler rejected it: order 7 is closed", "the handler rejected it: order ORD-18 is closed",
           "the handler rejected it: order 7 is unpaid", "exhausted 1 attempt: the endpoint answered 500",
           "exhausted 1 attempt: the endpoint answered 404", "exhausted 3 attempts: the endpoint answered 403"]
-PLACES = "SELECT pg_relation_filenode(tableoid), ctid, xmin FROM acemq.dead_letter ORDER BY id"
 
 
 def properties(version):
@@ -38,9 +37,7 @@ def test_old_dead_letters_are_described_grouped_and_checked(own_cluster, install
                                                      type, error, headers, payload, properties, body)
                       SELECT 1, id, name, run_as, queue, 'dead_lettered', %s, 'order', %s, '{}', '{}', %s, '{}'
                       FROM acemq.consumer""", (f"m{number}", error, properties(version)))
-        places = db.sql(PLACES)
         fetch(connection, upgrade)
-        assert db.sql(PLACES) == places
         assert db.sql("SELECT state FROM my_search") == [("dead_lettered",)] and len(db.sql("TABLE my_letters")) == 6
         call(db, "schema_register_as", "order", 2, "json-schema", '{"required": ["order"]}')
 
@@ -53,7 +50,7 @@ def test_old_dead_letters_are_described_grouped_and_checked(own_cluster, install
                       " FROM acemq.dead_letter_groups ORDER BY first_id") == [([1, 2],), ([3],), ([4],), ([5],), ([6],)]
         plan = db.sql("SET LOCAL enable_seqscan = off;"
                       " EXPLAIN SELECT id FROM acemq.dead_letters WHERE error_group = 'a'")
-        assert any("Index Cond" in line and "hash_array_extended" in line for (line,) in plan), plan
+        assert any("dead_letter_error_group" in line for (line,) in plan), plan
 
         for row_id in range(2, 7):
             assert "version 2" in error_of(call, db, "dead_letter_retry", row_id, '{"cents": 1}').diag.message_primary

@@ -152,9 +152,16 @@ def test_runs_that_an_earlier_release_left_unresolved(db):
         lost = finish(requests)
 
     db.sql("UPDATE acemq.saga_run SET unanswered = NULL")
+    db.sql("BEGIN; SELECT acemq._convert_rows()")
     hint = db.value("""SELECT hint FROM acemq.doctor() WHERE "check" = 'sagas'""")
+    db.sql("ROLLBACK")
+    retry = "SELECT acemq.saga_retry(id) FROM acemq.sagas WHERE state = 'unresolved'"
     with db.vhost.collect("requests") as requests, contextlib.closing(db.connect(autocommit=True)) as session:
-        session.cursor().execute("SELECT acemq.saga_retry(id) FROM acemq.sagas WHERE state = 'unresolved'")
+        # As after a restore.  Some runs are retried before relay_resume() has converted them.
+        session.cursor().execute("INSERT INTO acemq.identity VALUES (0, 0)")
+        session.cursor().execute(retry + " AND id::text < '8'")
+        session.cursor().execute("SELECT acemq.relay_resume()")
+        session.cursor().execute(retry + " AND id::text >= '8'")
         unknown = set(re.findall(r'run "(.*)" repeats the compensation of step "(.)"', "".join(session.notices)))
         again = finish(requests)
 

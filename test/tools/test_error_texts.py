@@ -51,7 +51,7 @@ def test_each_name_that_sql_uses_has_its_released_text(module_db):
 
 def test_no_other_literal_begins_with_such_a_text():
     code = {**sources("*.[ch]", "core", "src", "bgworker", "managed"),
-            **sources("*.sql", "sql/common", "sql/extension", "sql/plain")}
+            **sources("*.sql", "sql/common", "sql/extension", "sql/plain", "sql/upgrade/functions")}
     found = {(path.name, name) for path, source in code.items() for name, text in RELEASED.items()
              if re.search(rf"""["']\^?{re.escape(text)}""", source)}
     assert found == {("tls.c", "expired")}  # of a certificate

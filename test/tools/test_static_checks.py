@@ -77,6 +77,8 @@ def test_layers_of_the_sql(tree):
     plant("common/outbox/hint.sql", "-- acemq.doctor() isn't\nSELECT 'See acemq.doctor().', acemq._require();\n")
     plant("plain/registry/twin.sql", "CREATE OR REPLACE FUNCTION acemq.avro_bundle() RETURNS void;\n")
     plant("common/stray.sql", "")
+    plant("common/outbox/past.sql", "-- As before 4.0.0.  10.4.0.0 is an address.\nSELECT acemq._cause(NULL, error);\n")
+    plant("tables/outbox/dated.sql", "COMMENT ON TABLE t IS 'since 0.1.0, for host 10.4.0.0';\n")
     plant("upgrade/migrations/unnumbered.sql", "")
     plant("tables/outbox/more.sql", "-- For a query.\nCREATE INDEX needed ON t (a);\nCREATE INDEX idle ON t (b);\n")
     said = complaints(tree, "dev/check-layers")
@@ -86,7 +88,10 @@ def test_layers_of_the_sql(tree):
     assert "stray.sql: no script has this file" in said
     assert "unnumbered.sql: no script has this file" in said
     assert "more.sql: a comment above idle must say which query needs it" in said
-    assert said.endswith(", 6 problems\n")
+    assert "past.sql: only sql/upgrade may name release 4.0.0" in said
+    assert "dated.sql: only sql/upgrade may name release 0.1.0" in said
+    assert "past.sql: _cause is for earlier releases" in said
+    assert said.endswith(", 9 problems\n")
 
 
 def build_only(tree, calls):

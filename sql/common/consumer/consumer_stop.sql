@@ -47,12 +47,17 @@ CREATE OR REPLACE FUNCTION acemq._consumer_skip(caller acemq._caller, name text)
 AS $$
 DECLARE
     c constant acemq.consumer := acemq._consumer_for_update(caller, name, or_operator => true);
-    stop jsonb := acemq._stop_record(c.stopped, NULL, NULL);
+    stop jsonb := c.stopped;
+    p acemq.consumer_position;
 BEGIN
     IF c.stream_offset IS NOT NULL THEN
-        SELECT acemq._stop_record(NULL, p.error, p.stop) INTO stop
-        FROM acemq.consumer_position p WHERE p.consumer = c.id;
+        SELECT * INTO p FROM acemq.consumer_position WHERE consumer = c.id;
+        stop := acemq._stop_record(NULL, p.error, p.stop);
         UPDATE acemq.consumer_position SET error = NULL WHERE consumer = c.id AND error IS NOT NULL;
+    END IF;
+    -- After a restore, the stop may not have been converted yet.
+    IF acemq._is_fenced() THEN
+        stop := acemq._converted_stop(stop, p.error, p.stop);
     END IF;
     IF stop ->> 'message' IS NULL THEN
         RAISE object_not_in_prerequisite_state USING

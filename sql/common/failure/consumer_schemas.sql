@@ -24,22 +24,6 @@ $$;
 COMMENT ON FUNCTION acemq._nearest_named IS
     'internal: the version that a deploy registers in place of that of a message';
 
--- See deploy_carry_over.sql.
-CREATE OR REPLACE FUNCTION acemq._nearest_for(consumer text, deploy text, subject text, version integer)
-    RETURNS integer LANGUAGE plpgsql STABLE
-AS $$
-BEGIN
-    RETURN (
-        SELECT CASE WHEN nearest IS NULL OR taken @> $4::bigint THEN NULL
-                    WHEN taken IS NOT NULL AND is_omitted THEN 0
-                    ELSE nearest END
-        FROM acemq._nearest_named($2, $3, $4),
-             (SELECT min(d.still_taken ->> $1)::int8multirange, NOT bool_or(d.is_named)
-              FROM acemq.deploy_schema d WHERE d.subject = $3 AND d.deploy = $2) old (taken, is_omitted));
-END $$;
-COMMENT ON FUNCTION acemq._nearest_for IS
-    'internal: _nearest_named(), except for what a consumer took before the upgrade to 4.0.0';
-
 -- Of a subject that is not in the result, all versions are sure.
 CREATE OR REPLACE FUNCTION acemq._sure_versions(deploy text, consumer uuid) RETURNS jsonb
     LANGUAGE plpgsql STABLE SET jit = off

@@ -39,13 +39,10 @@ BEGIN
     m.type := d.type;
     m.headers := d.headers;
     m.payload := d.payload;
-    m.version := coalesce(d.payload_version, greatest(1, substring(
-        acemq._amqp_header_text(d.properties, 'x-acemq-version') FROM '^[0-9]{1,9}$')::integer));
+    m.version := d.payload_version;
     m.exchange := coalesce(nullif(encode(d.exchange, 'escape'), ''),
                            acemq._amqp_header_text(d.properties, 'x-acemq-original-exchange'));
-    m.routing_key := coalesce(d.first_routing_key,
-                              acemq._amqp_header_text(d.properties, 'x-acemq-original-routing-key'),
-                              encode(d.routing_key, 'escape'));
+    m.routing_key := d.first_routing_key;
     m.causation_id := acemq._amqp_header_text(d.properties, 'x-acemq-causation');
     m.reply_to := d.headers ->> 'acemq-reply-to';
     m.properties := jsonb_build_object(
@@ -75,7 +72,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._refuse_correction IS 'internal: raises the error for a breach, if there is one';
 
--- As in dead_letter_columns.sql.
+-- As in dead_letter_views.sql.
 CREATE OR REPLACE FUNCTION acemq._published_body(d acemq.dead_letter) RETURNS bytea
     LANGUAGE plpgsql IMMUTABLE
 AS $$

@@ -66,7 +66,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION acemq._start_of_claimed IS 'internal: the first bytes of a claim check''s payload, or null';
 
--- `c` is the consumer that would get the row.  A release before 5.0.0 may have corrected an encrypted
+-- `c` is the consumer that would get the row.  An earlier release may have corrected an encrypted
 -- body, so the first one counts for that.
 CREATE OR REPLACE FUNCTION acemq._refuse_harm_to_row(c acemq.consumer, d acemq.dead_letter, payload jsonb)
     RETURNS void LANGUAGE plpgsql

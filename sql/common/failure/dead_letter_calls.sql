@@ -104,7 +104,7 @@ CREATE OR REPLACE FUNCTION acemq._retry_properties(d acemq.dead_letter) RETURNS 
 DECLARE
     stamp constant bytea := convert_to(to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24":"MI":"SS.MS"Z"'), 'UTF8');
 BEGIN
-    -- As remove_deaths() in src/queue/replay.c.  A row of 0.8.0 may have its first route only there.
+    -- As remove_deaths() in src/queue/replay.c.  A row without that header has its first route only there.
     IF jsonb_exists(d.headers, 'x-death')
        AND position(acemq._amqp_header('x-acemq-original-exchange', 'S', 'acemq.dlx') IN d.properties) = 0 THEN
         d.properties := coalesce(acemq._amqp_edit_headers(d.properties, '{x-death}', ''), d.properties);
@@ -167,7 +167,7 @@ BEGIN
     IF d.lane IS NOT NULL THEN
         PERFORM acemq._retry_in_place(d);
         RETURN true;
-    ELSIF acemq._cause(d.cause, d.error) = 'discarded' THEN
+    ELSIF d.cause = 'discarded' THEN
         PERFORM acemq._unmark_discarded(acemq._current_key(d));
     END IF;
     PERFORM acemq._retry_through_outbox(c, d);

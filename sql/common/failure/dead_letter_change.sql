@@ -12,7 +12,7 @@ AS $$
 DECLARE
     seen record;
 BEGIN
-    -- The token is as in dead_letter_columns.sql.
+    -- The token is as in dead_letter_views.sql.
     SELECT d.consumer_id, d.lane, d.taken_until INTO seen FROM acemq.dead_letter d
     WHERE d.id = $1 AND coalesce(d.token::text, 'none') = $2;
     IF NOT FOUND THEN

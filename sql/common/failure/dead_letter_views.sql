@@ -1,40 +1,35 @@
 -- The two views of acemq.dead_letter.  The messages that only wait have a view of their own, so that a
 -- statement which discards all dead letters cannot delete a message that has never failed.
 
-CREATE OR REPLACE VIEW acemq._own_dead_letter AS
-SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
+-- A view calls functions with the reader's privileges, and a reader may have none of ours.  So this
+-- uses only PostgreSQL's own, and none of them fails, whatever the bytes are.
+CREATE OR REPLACE VIEW acemq._visible_dead_letter AS
+SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload,
+       CASE WHEN d.first_body IS NULL THEN published.body ELSE d.body END AS body,
        d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at,
-       d.consumer_id, d.lane, d.ordering_key, d.received_at, d.due_at,
-       d.version, d.content_type, d.routing_key, d.first_payload, d.first_body,
-       d.cause, d.awaits, d.error_group, d.old_error_group, d.token
-FROM acemq._described_dead_letter d
+       d.consumer_id, d.lane, d.ordering_key, d.received_at, d.due_at, d.payload_version AS version,
+       CASE WHEN octet_length(d.properties) <= 2 THEN NULL
+            WHEN get_byte(d.properties, 0) & 128 <> 0
+            THEN encode(substr(d.properties, 4, get_byte(d.properties, 2)), 'escape')
+       END AS content_type,
+       d.first_routing_key AS routing_key,
+       d.first_payload, CASE WHEN d.first_body IS NOT NULL THEN published.body END AS first_body,
+       d.cause, d.awaits, d.error_group, coalesce(d.token::text, 'none') AS token
+FROM acemq.dead_letter d,
+     LATERAL (SELECT coalesce(d.first_body, d.body)) AS received (body),
+     LATERAL (SELECT CASE WHEN d.claim IS NOT NULL THEN coalesce(d.claimed_body, received.body)
+                          WHEN substr(received.body, 1, 3) = decode('ac0100', 'hex')
+                          THEN substr(received.body, 4)
+                          ELSE received.body END) AS published (body)
 WHERE (SELECT pg_catalog.has_function_privilege('acemq.relay_pause()'::regprocedure, 'EXECUTE')
               OR pg_catalog.has_table_privilege('acemq.dead_letter'::regclass, 'SELECT'))
    OR d.consumer_id IN (SELECT c.id FROM acemq.consumer c WHERE c.run_as IN (SELECT rolname FROM acemq._own_role))
    OR d.consumer_id NOT IN (SELECT c.id FROM acemq.consumer c) AND d.run_as IN (SELECT rolname::text FROM acemq._own_role);
-COMMENT ON VIEW acemq._own_dead_letter IS
-    'internal: the rows of acemq.dead_letter that the current role may see';
+COMMENT ON VIEW acemq._visible_dead_letter IS
+    'internal: the rows of acemq.dead_letter that the current role may see, as a person reads them';
 
--- Each branch has a partial index on its groups.  While the statistics lack a branch's rows, as after an
--- upgrade or a flood, that index looks empty, and PostgreSQL would read it whole to find one id.  So
--- neither branch implies its index's predicate, which only a condition on the group does.
-CREATE OR REPLACE VIEW acemq._grouped_dead_letter AS
-SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
-       d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at, d.consumer_id,
-       d.lane, d.ordering_key, d.version, d.content_type, d.routing_key, d.first_payload,
-       d.first_body, d.cause, d.awaits, d.error_group, d.token
-FROM acemq._own_dead_letter d
-WHERE (d.error_group IS NOT NULL) IS TRUE AND d.kind IN ('dead_lettered', 'parked') AND d.awaits IS NULL
-UNION ALL
-SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
-       d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at, d.consumer_id,
-       d.lane, d.ordering_key, d.version, d.content_type, d.routing_key, d.first_payload,
-       d.first_body, d.cause, d.awaits, d.old_error_group, d.token
-FROM acemq._own_dead_letter d
-WHERE d.error_group IS NULL AND d.kind IN ('dead_lettered', 'parked');
-COMMENT ON VIEW acemq._grouped_dead_letter IS
-    'internal: the dead letters that the current role may see, each with a group';
-
+-- After a flood the index of the groups may look empty, and PostgreSQL would read it whole to find one
+-- id.  So this must not say that the group is not null, which would imply that index's predicate.
 CREATE OR REPLACE VIEW acemq.dead_letters WITH (security_barrier) AS
 SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type, d.payload, d.body,
        d.headers, d.attempts, d.error, d.error_code, d.error_context, d.failed_at,
@@ -45,7 +40,8 @@ SELECT d.id, d.consumer, d.queue, d.kind, d.message_id, d.correlation_id, d.type
        END AS held,
        d.version, d.content_type, d.routing_key, d.first_payload, d.first_body,
        d.cause, false AS awaits_release, d.error_group, d.token
-FROM acemq._grouped_dead_letter d;
+FROM acemq._visible_dead_letter d
+WHERE d.kind IN ('dead_lettered', 'parked') AND d.awaits IS NULL;
 
 COMMENT ON VIEW acemq.dead_letters IS
     'the messages that consumers have dead-lettered or parked, except those that went to queues. An operator sees all, another role those of its consumers';
@@ -73,7 +69,7 @@ COMMENT ON COLUMN acemq.dead_letters.first_payload IS 'first_body as JSON; null 
 COMMENT ON COLUMN acemq.dead_letters.first_body IS
     'the body before any correction, which dead_letter_restore() puts back; null if none is kept';
 COMMENT ON COLUMN acemq.dead_letters.cause IS
-    'why its last attempt failed, as one word; null if a release before 4.0.0 stored it';
+    'why its last attempt failed, as one word; null if that is not known';
 COMMENT ON COLUMN acemq.dead_letters.awaits_release IS
     'always false, because the messages that wait for a release are in acemq.held_messages';
 COMMENT ON COLUMN acemq.dead_letters.error_group IS
@@ -87,7 +83,7 @@ SELECT d.id, d.consumer, d.queue, d.ordering_key, d.message_id, d.correlation_id
        d.error_code, coalesce(d.received_at, d.failed_at) AS received_at, d.due_at,
        d.version, d.content_type, d.routing_key, d.first_payload, d.first_body, d.token,
        d.awaits IS NOT NULL AS awaits_release
-FROM acemq._own_dead_letter d
+FROM acemq._visible_dead_letter d
 WHERE d.kind = 'held' OR d.awaits IS NOT NULL;
 
 COMMENT ON VIEW acemq.held_messages IS

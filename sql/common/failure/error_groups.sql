@@ -49,12 +49,8 @@ COMMENT ON FUNCTION acemq._error_group IS 'internal: the group of a new dead let
 CREATE OR REPLACE VIEW acemq.dead_letter_groups AS
 SELECT d.error_group, min(d.consumer) AS consumer, count(*) AS letters, count(d.lane) AS held_keys,
        min(d.id) AS first_id, max(d.id) AS last_id, max(d.failed_at) AS last_failed_at
-FROM (SELECT error_group, consumer, lane, id, failed_at FROM acemq._described_dead_letter
-      WHERE error_group IS NOT NULL AND kind IN ('dead_lettered', 'parked') AND awaits IS NULL
-      UNION ALL
-      SELECT old_error_group, consumer, lane, id, failed_at FROM acemq._described_dead_letter
-      WHERE error_group IS NULL AND kind IN ('dead_lettered', 'parked')
-        AND old_error_group IS NOT NULL) d
+FROM acemq.dead_letter d
+WHERE d.error_group IS NOT NULL AND d.kind IN ('dead_lettered', 'parked') AND d.awaits IS NULL
 GROUP BY d.error_group;
 
 COMMENT ON VIEW acemq.dead_letter_groups IS 'a row for each error_group of acemq.dead_letters';
@@ -85,18 +81,10 @@ BEGIN
     END IF;
     -- With an equal group, the primary key would give this order too, and might be chosen.
     RETURN QUERY
-    SELECT page.id FROM (
-        (SELECT d.id FROM acemq._described_dead_letter d
-         WHERE (d.error_group, d.id) > ($3 COLLATE "C", after_id) AND d.error_group <= $3 COLLATE "C"
-           AND d.kind IN ('dead_lettered', 'parked') AND d.awaits IS NULL
-         ORDER BY d.error_group, d.id LIMIT max_rows)
-        UNION ALL
-        (SELECT d.id FROM acemq._described_dead_letter d
-         WHERE (d.old_error_group, d.id) > ($3 COLLATE "C", after_id)
-           AND d.old_error_group <= $3 COLLATE "C"
-           AND d.error_group IS NULL AND d.kind IN ('dead_lettered', 'parked')
-         ORDER BY d.old_error_group, d.id LIMIT max_rows)) page
-    ORDER BY page.id LIMIT max_rows;
+    SELECT d.id FROM acemq.dead_letter d
+    WHERE (d.error_group, d.id) > ($3 COLLATE "C", after_id) AND d.error_group <= $3 COLLATE "C"
+      AND d.kind IN ('dead_lettered', 'parked') AND d.awaits IS NULL
+    ORDER BY d.error_group, d.id LIMIT max_rows;
 END $$;
 COMMENT ON FUNCTION acemq.dead_letter_ids IS
     'returns the next ids of acemq.dead_letters in ascending order, to page through all of them or through one group';

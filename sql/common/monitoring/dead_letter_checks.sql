@@ -2,12 +2,11 @@
 -- leaves out the requests that a responder has refused, because their callers have had an answer,
 -- and those that are known to have expired, because their callers have had a timeout.
 
-CREATE OR REPLACE FUNCTION acemq._is_expired_step(cause text, error text, headers jsonb) RETURNS boolean
+CREATE OR REPLACE FUNCTION acemq._is_expired_saga_request(cause text, headers jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE AS $$
-    SELECT (acemq._cause(cause, error) = 'expired'
-            AND starts_with(headers ->> 'acemq-reply-to', 'acemq.saga.')) IS TRUE
+    SELECT (cause = 'expired' AND starts_with(headers ->> 'acemq-reply-to', 'acemq.saga.')) IS TRUE
 $$;
-COMMENT ON FUNCTION acemq._is_expired_step IS
+COMMENT ON FUNCTION acemq._is_expired_saga_request IS
     'internal: whether a dead letter is a request that its saga has repeated or compensated after a timeout';
 
 -- Counts up to 1000 for each consumer, where a bitmap scan would not stop.
@@ -29,7 +28,7 @@ AS $$
                           WHERE CASE WHEN (kind = 'dead_lettered' AND acemq._is_refusal(error_code))
                                           IS NOT TRUE THEN consumer END = name
                             AND kind IN ('dead_lettered', 'parked') AND num_nonnulls(awaits) = 0
-                            AND NOT acemq._is_expired_step(cause, error, headers)
+                            AND NOT acemq._is_expired_saga_request(cause, headers)
                           LIMIT 1000) faults)
                 ELSE (SELECT count(*) FROM (
                           SELECT FROM acemq.dead_letter

@@ -18,7 +18,7 @@ COMMENT ON FUNCTION acemq.outbox_body IS
     'returns the body of a row of acemq.outbox_pending, acemq.outbox_retired or acemq.outbox_sent';
 
 -- A consumer's copy is sent with its encoded properties, so the views know only its queue.  The column
--- `headers` of a retry has its type and its error instead, unless a release before 5.0.0 has added it.
+-- `headers` of a retry has its type and its error instead, unless an earlier release has added it.
 -- An error can quote a payload, which is why the views do not show it.
 CREATE OR REPLACE FUNCTION acemq.outbox_copies(ids bigint[])
 RETURNS TABLE (id bigint, type text, error text)

@@ -74,7 +74,7 @@ COMMENT ON FUNCTION acemq._note_registration IS
 
 -- Every call that registers or imports ends here, also for a known definition.  So one that was stored
 -- without a validator gets it then.  So do the other versions of a subject whose check was off, because
--- releases before 4.0.0 removed their validators.
+-- they may have no validators either.
 CREATE OR REPLACE FUNCTION acemq._schema_enforce(entry acemq.schema_registry, must_compile boolean)
     RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET jit = off

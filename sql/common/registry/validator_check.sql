@@ -3,32 +3,7 @@
 CREATE OR REPLACE FUNCTION acemq._json_can_be_walked(nodes jsonb) RETURNS boolean LANGUAGE sql IMMUTABLE
 AS $$ SELECT nodes #> '{0, $checks}' IS NOT NULL $$;
 COMMENT ON FUNCTION acemq._json_can_be_walked IS
-    'internal: false if 2.0.0 has compiled a validator, or if its schema could not be compiled';
-
--- Such a validator has only a path, and takes whatever that accepts.  It must not refuse a payload that
--- 2.0.0 could not read, and so did not check.  For the rest the schema is compiled, to name the breach.
-CREATE OR REPLACE FUNCTION acemq._validator_old_breach(validator acemq._validator, payload jsonb)
-    RETURNS text LANGUAGE plpgsql
-AS $$
-DECLARE
-    entry acemq.schema_registry;
-    fresh acemq._validator;
-BEGIN
-    IF jsonb_path_exists(payload, validator.path) IS NOT FALSE THEN
-        RETURN NULL;
-    ELSIF acemq._json_has_stand_in(payload) THEN
-        RETURN NULL;
-    END IF;
-    SELECT * INTO entry FROM acemq.schema_versions(validator.subject COLLATE "default") s
-    WHERE s.fingerprint = validator.fingerprint;
-    IF FOUND THEN
-        fresh := acemq._validator_of(entry);
-    END IF;
-    RETURN CASE WHEN fresh.path IS NULL THEN '$ breaks a keyword that could not be named'
-                ELSE acemq._validator_breach(fresh, payload) END;
-END $$;
-COMMENT ON FUNCTION acemq._validator_old_breach IS
-    'internal: _validator_breach() for a validator that 2.0.0 has compiled';
+    'internal: false if a validator has only a path, or if its schema could not be compiled';
 
 CREATE OR REPLACE FUNCTION acemq._validator_breach(validator acemq._validator, payload jsonb)
     RETURNS text LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET jit = off

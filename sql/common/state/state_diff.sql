@@ -1,7 +1,7 @@
 -- Finding the rows that have missed a change.
 
 -- A short row could be guessed from its digest, so this is only for those who may read the source.
--- 1.3.0 kept no digest of a row that it sent to a single queue.  Such an id may be another source's,
+-- A row that was sent to a single queue may have no digest.  Such an id may be another source's,
 -- so only those get it who may list all ids anyway.
 CREATE OR REPLACE FUNCTION acemq._state_digests(
     caller acemq._caller, exchange text, name text, source regclass, version integer)

@@ -42,7 +42,7 @@ COMMENT ON FUNCTION acemq._state_begin_refresh IS
 
 -- The ids that the copies have from this source, or from one that is gone or replaced, with digests.
 -- One that another existing source has sent must not be deleted, so it is left to the pass "view".
--- 1.3.0 kept no digest of a row that it sent to a single queue.  As in _state_digests(), only those get
+-- A row that was sent to a single queue may have no digest.  As in _state_digests(), only those get
 -- the digests who may read the source.
 CREATE OR REPLACE FUNCTION acemq._state_sent_page(
     caller acemq._caller, t acemq._state_target, after text, size integer, OUT sent json, OUT last text)

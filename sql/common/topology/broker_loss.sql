@@ -55,6 +55,7 @@ BEGIN
     UPDATE acemq.declaration_result SET held_until = NULL WHERE held_until IS NOT NULL;
     IF EXISTS (TABLE foreign_rows) THEN
         DELETE FROM acemq.declaration_result WHERE error IS NULL;
+        PERFORM acemq._convert_rows();  -- The copy may come from the dump of an earlier release.
     END IF;
     RETURN NULL;
 END

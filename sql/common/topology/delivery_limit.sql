@@ -2,7 +2,7 @@
 -- broker removes the messages that wait behind a stop, and the later ones overtake them.
 
 -- Called when the queue or a consumer of it is defined, whichever comes second.  It does not use
--- _warn(), which would fail a strict deploy that 1.5.0 accepts.  A consumer that has not asked for
+-- _warn(), which would fail a strict deploy of an unchanged file.  A consumer that has not asked for
 -- its order gets only a notice, because its file may be older than that default.
 CREATE OR REPLACE FUNCTION acemq._warn_of_delivery_limit(queue text) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

@@ -70,13 +70,13 @@ CREATE OR REPLACE FUNCTION acemq._unresolved_sagas_hint() RETURNS text
 AS $$
     SELECT coalesce(
         (SELECT format('Do not retry run %s until the service has told you that it did not act: that request timed out '
-                       'before the upgrade to 0.9.0, and would get a new message id (runs like it: %s).  Read '
+                       'under an earlier release, and would get a new message id (runs like it: %s).  Read '
                        'docs/sagas/sagas.md#resolve-a-failed-compensation before you call acemq.saga_retry().',
                        example, count)
          FROM acemq._find($q$
              SELECT id::text FROM acemq.saga_run r JOIN acemq.saga USING (name, version)
              WHERE state = 'unresolved'
-               AND EXISTS (SELECT FROM jsonb_each_text(acemq._saga_unanswered(r, steps)) WHERE value IS NULL)
+               AND EXISTS (SELECT FROM jsonb_each_text(r.unanswered) WHERE value IS NULL)
              $q$, VARIADIC ARRAY['saga_run', 'saga'])
          WHERE count > 0),
         'See compensation_errors in acemq.sagas, fix the cause, and call acemq.saga_retry().  A request that timed out '

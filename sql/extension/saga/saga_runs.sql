@@ -104,9 +104,12 @@ DECLARE
     r acemq.saga_run := locked.run;
 BEGIN
     IF r.state = 'unresolved' THEN
-        r.unanswered := acemq._saga_unanswered(r, locked.steps);
+        -- After a restore, the run may not have been converted yet.
+        IF acemq._is_fenced() THEN
+            r.unanswered := acemq._saga_unanswered(r, locked.steps);
+        END IF;
         PERFORM acemq._warn(format('saga run "%s" repeats the compensation of step "%s" under a new message id', id, key),
-            detail => 'It timed out before the upgrade to 0.9.0, and its id was not kept.',
+            detail => 'It timed out under an earlier release of acemq, which did not keep its id.',
             hint => 'If the service has acted on the first request, it may now act again.')
         FROM jsonb_each_text(r.unanswered) WHERE value IS NULL;
         r.unanswered := nullif(jsonb_strip_nulls(r.unanswered), '{}');

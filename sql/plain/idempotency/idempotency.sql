@@ -21,7 +21,7 @@ COMMENT ON FUNCTION acemq._idempotency_check IS
     'internal: checks a call, and returns the owner that it or acemq.owner names, or NULL';
 
 -- A call that names no owner takes any claim that named none, because a pool changes the session.
--- A claim that was open during the upgrade to 2.0.0 has the session's name without the prefix.
+-- A claim that was open during an upgrade may have the session's name without the prefix.
 CREATE OR REPLACE FUNCTION acemq._is_owner(recorded text, named text) RETURNS boolean
     LANGUAGE sql STABLE
 AS $$

@@ -99,8 +99,7 @@ COMMENT ON COLUMN acemq.consumer.drain_failures IS
 COMMENT ON COLUMN acemq.consumer.shared_calls IS
     'the option batch_size of a handler of single messages: the most calls in one transaction';
 COMMENT ON COLUMN acemq.consumer.given_options IS
-    'the names of the options that the user gave, except run_as; null if it was last defined '
-    'before 4.0.0';
+    'the names of the options that the user gave, except run_as; null if they were not recorded';
 COMMENT ON COLUMN acemq.consumer.deferred IS
     'an object whose keys are the types and routing keys of consumer_defer(); null: none';
 COMMENT ON COLUMN acemq.consumer.events IS

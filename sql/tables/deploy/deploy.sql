@@ -79,7 +79,8 @@ COMMENT ON COLUMN acemq.deploy_claim.name IS 'of the definition';
 COMMENT ON COLUMN acemq.deploy_claim.deploy IS 'the deploy that gets it back if its owner omits it';
 COMMENT ON COLUMN acemq.deploy_claim.definition IS 'as that deploy had it';
 COMMENT ON COLUMN acemq.deploy_claim.taken_at IS 'when it was taken';
-COMMENT ON COLUMN acemq.deploy_claim.has_lapsed IS '0.7.0 has taken the deploy for renamed';
+COMMENT ON COLUMN acemq.deploy_claim.has_lapsed IS
+    'an earlier release has taken the deploy for renamed';
 
 -- Not columns of the registry, whose tables the AceMQ libraries share, and whose rows never change.
 CREATE TABLE acemq.deploy_schema (
@@ -100,5 +101,5 @@ COMMENT ON COLUMN acemq.deploy_schema.is_named IS
     'false once a later run of the deploy has omitted it, or schema_stop_check() has ended its check';
 COMMENT ON COLUMN acemq.deploy_schema.checked_up_to IS 'a placeholder for older dumps';
 COMMENT ON COLUMN acemq.deploy_schema.still_taken IS
-    'by consumer, the versions that it took before 4.0.0 although its file lacks them; null: not '
-    'carried over yet';
+    'by consumer, the versions that an earlier release let it take although its file lacks them; '
+    'null: not carried over yet';

@@ -118,25 +118,6 @@ CREATE INDEX dead_letter_error_group ON acemq.dead_letter (error_group, id)
     INCLUDE (consumer_id, run_as, consumer, lane, failed_at)
     WHERE error_group IS NOT NULL AND kind IN ('dead_lettered', 'parked') AND awaits IS NULL;
 
--- The same for the rows without a stored group.  The expression is that of old_error_group in the
--- view _described_dead_letter.  It is never null, but the predicate's last condition keeps the index
--- from queries that do not ask for a group.
-DO $$
-DECLARE
-    old_error_group constant text := $expression$
-        pg_catalog.to_hex(pg_catalog.hash_array_extended(ARRAY[
-            consumer, type, kind, error_code, error_context,
-            pg_catalog.substring(error, 'the endpoint answered ([0-9]+)'),
-            CASE WHEN error_context IS NULL THEN pg_catalog.regexp_replace(
-                pg_catalog.left(error, 2000), '[A-Za-z_-]*[0-9][A-Za-z0-9_-]*', '', 'g') END
-        ], 0)) COLLATE "C"$expression$;
-BEGIN
-    EXECUTE pg_catalog.format($index$
-        CREATE INDEX dead_letter_old_error_group ON acemq.dead_letter ((%1$s), id)
-        WHERE error_group IS NULL AND kind IN ('dead_lettered', 'parked') AND (%1$s) IS NOT NULL
-        $index$, old_error_group);
-END $$;
-
 -- _find_dead_letters() lists the dead letters of a key first, however many messages wait behind
 -- them.  The expression is that of _folded_key().
 CREATE INDEX dead_letter_ordering_key
@@ -195,17 +176,14 @@ COMMENT ON COLUMN acemq.dead_letter.postponed_since IS
 COMMENT ON COLUMN acemq.dead_letter.postponed_at IS
     'when a held message was last postponed in its place; null if it has failed since';
 COMMENT ON COLUMN acemq.dead_letter.cause IS
-    'why its last attempt failed, as core/verdict/cause.h names it; null if a release before 4.0.0 '
-    'stored it';
+    'why its last attempt failed, as core/verdict/cause.h names it; null if that is not known';
 COMMENT ON COLUMN acemq.dead_letter.awaits IS
     'a JSON object that says what its consumer must learn to read; null if it does not go on by itself';
 COMMENT ON COLUMN acemq.dead_letter.http_status IS 'what an endpoint answered to the last attempt';
-COMMENT ON COLUMN acemq.dead_letter.payload_version IS
-    'the version of acemq.message; null if a release before 4.0.0 stored the row';
-COMMENT ON COLUMN acemq.dead_letter.first_routing_key IS
-    'the routing_key of acemq.message; null if a release before 4.0.0 stored the row';
+COMMENT ON COLUMN acemq.dead_letter.payload_version IS 'the version of acemq.message';
+COMMENT ON COLUMN acemq.dead_letter.first_routing_key IS 'the routing_key of acemq.message';
 COMMENT ON COLUMN acemq.dead_letter.error_group IS
-    'the result of _error_group(); null if the row has not been a dead letter since 4.0.0';
+    'the result of _error_group(); null if the row has never been a dead letter';
 COMMENT ON COLUMN acemq.dead_letter.corrected_at IS
     'the time of the last correction; null if the row keeps no first body';
 COMMENT ON COLUMN acemq.dead_letter.first_properties IS
@@ -214,5 +192,4 @@ COMMENT ON COLUMN acemq.dead_letter.first_body IS
     'the body before the first correction. The columns claim and claimed_body then belong to it';
 COMMENT ON COLUMN acemq.dead_letter.first_payload IS 'the payload before the first correction';
 COMMENT ON COLUMN acemq.dead_letter.token IS
-    'is replaced whenever the message fails, is postponed or is repaired; null if that has not '
-    'happened since 5.0.0';
+    'is replaced whenever the message fails, is postponed or is repaired; may be null until then';

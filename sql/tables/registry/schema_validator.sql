@@ -28,7 +28,7 @@ CREATE TABLE acemq.validator_detail (
     CONSTRAINT validator_detail_pkey PRIMARY KEY (subject, version)
 );
 COMMENT ON TABLE acemq.validator_detail IS
-    'the rest of each row of schema_validator, unless 2.0.0 has compiled that';
+    'the rest of each row of schema_validator, unless that has only a path';
 COMMENT ON COLUMN acemq.validator_detail.subject IS 'as in the registry';
 COMMENT ON COLUMN acemq.validator_detail.version IS 'as in the registry';
 COMMENT ON COLUMN acemq.validator_detail.nodes IS

@@ -122,3 +122,19 @@ END
 $$;
 COMMENT ON FUNCTION acemq._carry_over_schemas IS
     'internal: brings what an earlier release has recorded about schemas and deploys up to date';
+
+-- Without still_taken, a running consumer would begin to refuse messages.  So this reading stays.
+CREATE OR REPLACE FUNCTION acemq._nearest_for(consumer text, deploy text, subject text, version integer)
+    RETURNS integer LANGUAGE plpgsql STABLE
+AS $$
+BEGIN
+    RETURN (
+        SELECT CASE WHEN nearest IS NULL OR taken @> $4::bigint THEN NULL
+                    WHEN taken IS NOT NULL AND is_omitted THEN 0
+                    ELSE nearest END
+        FROM acemq._nearest_named($2, $3, $4),
+             (SELECT min(d.still_taken ->> $1)::int8multirange, NOT bool_or(d.is_named)
+              FROM acemq.deploy_schema d WHERE d.subject = $3 AND d.deploy = $2) old (taken, is_omitted));
+END $$;
+COMMENT ON FUNCTION acemq._nearest_for IS
+    'internal: _nearest_named(), except for what a consumer took before the upgrade to 4.0.0';
