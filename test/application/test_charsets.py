@@ -6,6 +6,7 @@ import random
 import psycopg2
 import pytest
 
+from cluster import fetch
 from consuming import WAIT, await_consumer, await_effects, call, consume, publish
 
 CALLS = ["outbox_add('', 'q', {})", "schedule_in('1 h', '', 'q', {})", "schedule_at(now(), '', 'q', {})"]
@@ -40,10 +41,10 @@ def test_a_label_that_fits_is_taken(offline):
 @pytest.mark.both_installs
 @pytest.mark.parametrize("parameter", [
     "charset=utf8mb4", "charset=utf-8-sig", "charset='utf-8'", "charset=us-ascii", "profile=charset-free"])
-def test_a_label_that_consumers_read_as_utf8_is_taken(offline, parameter):
+def test_a_label_that_consumers_read_as_utf8_is_taken(module_session, parameter):
     for text in ('"Miller"', '"Müller"'):
-        offline.sql(ADD.format("%s::text"), (text, f"application/json; {parameter}"))
-    assert offline.value("SELECT count(*) FROM acemq.outbox") == 2
+        fetch(module_session, ADD.format("%s::text"), (text, f"application/json; {parameter}"))
+    assert fetch(module_session, "SELECT count(*) FROM acemq.outbox") == [(2,)]
 
 
 @pytest.mark.long_only

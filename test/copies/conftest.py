@@ -5,12 +5,10 @@ from publishing import TABLES
 
 
 @pytest.fixture
-def session(both_installs, module_db):
+def session(both_installs, module_session):
     """An open transaction with the tables of publishing.py, in a database that does not send."""
-    connection = module_db.connect()
-    fetch(connection, TABLES)
-    yield connection
-    connection.close()
+    fetch(module_session, TABLES)
+    return module_session
 
 
 @pytest.fixture

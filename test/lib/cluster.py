@@ -68,6 +68,7 @@ class Cluster:
     # For install_rule.py: the running test's (cluster, database name), and the installs that were found in them.
     used = set()
     installs_used = set()
+    expected_install = None
 
     def __init__(self, settings=None, preload="acemq", use_templates=False):
         self.user = processes.server_user("postgres")
@@ -81,6 +82,7 @@ class Cluster:
         self.server_environment = {}  # beside ours
         self.use_templates = use_templates
         self._templates = set()
+        self._copied_installs = {}  # by database
         self.settings = dict(DEFAULTS, shared_preload_libraries=preload or "", **(settings or {}))
         # Where transactions can be prepared, no commit wakes acemq-relay.  See the fixture two_phase.
         self.settings.setdefault("max_prepared_transactions", 20 if preload else 0)
@@ -253,6 +255,10 @@ class Cluster:
     def connect(self, dbname="postgres", autocommit=True, **more):
         """A psycopg2 connection as superuser over the socket."""
         self.used.add((self, dbname))
+        return self._connect(dbname, autocommit, **more)
+
+    def _connect(self, dbname="postgres", autocommit=True, **more):
+        """Making or dropping another database does not count as a test's use of this one."""
         connection = psycopg2.connect(host=self.sockets, port=self.port, dbname=dbname,
                                       **dict({"user": "postgres"}, **more))
         connection.autocommit = autocommit
@@ -299,10 +305,18 @@ class Cluster:
     def note_installs(self, only=None):
         """Add to installs_used what the used databases have, or only one of them, before that is gone."""
         for name in [name for cluster, name in list(self.used) if cluster is self and only in (None, name)]:
-            with contextlib.suppress(psycopg2.OperationalError):  # the test has dropped, locked or stopped it
-                rows = self.sql(_WHICH_INSTALL, dbname=name, connect_timeout=2, options="-c lock_timeout=100")
-                self.installs_used.update(install for (install,) in rows)
+            self.installs_used.update(self._installs_in(name))
             self.used.discard((self, name))
+
+    def _installs_in(self, name):
+        """Asking takes a new session, which costs as much as a small test.  A copy of the right template needs none."""
+        if self.expected_install and self._copied_installs.get(name) == self.expected_install:
+            return [self.expected_install]
+        try:
+            rows = self.sql(_WHICH_INSTALL, dbname=name, connect_timeout=2, options="-c lock_timeout=100")
+        except psycopg2.OperationalError:  # the test has dropped, locked or stopped it
+            return []
+        return [install for (install,) in rows]
 
     def log_mark(self):
         """A position in the server log, for log_since()."""
@@ -323,7 +337,7 @@ class Cluster:
         only_our_settings = all(setting.startswith("acemq.") for setting in settings)
         if self.use_templates and tuple(extensions) == ("acemq",) and only_our_settings:
             template = self.template("extension_template", "CREATE EXTENSION acemq")
-            self.copy_template(template, name, script=self._settings_script(name, settings))
+            self.copy_template(template, name, "extension", script=self._settings_script(name, settings))
         else:
             self.sql(f'CREATE DATABASE "{name}" TEMPLATE template0')
             if settings:
@@ -341,12 +355,15 @@ class Cluster:
         return "".join(f'ALTER DATABASE "{name}" SET {setting} = {_literal(str(value))};'
                        for setting, value in settings.items())
 
+    def has_template(self, name):
+        return name in self._templates
+
     def template(self, name, script, owner="postgres"):
         """The name of a template database in which the owner has run the script.  The first call makes it.
 
         The script is SQL, or a function that takes the Database.
         """
-        if name not in self._templates:
+        if not self.has_template(name):
             if not self.sql("SELECT 1 FROM pg_database WHERE datname = %s", (name,)):  # the script may have failed
                 self.sql(f"CREATE DATABASE {name} TEMPLATE template0 OWNER {owner} IS_TEMPLATE true")
             if callable(script):
@@ -362,13 +379,25 @@ class Cluster:
             self._templates.add(name)
         return name
 
-    def copy_template(self, template, name, owner="postgres", script=""):
-        """Copy a template() of acemq, and run the script in the copy before a worker starts there."""
+    def copy_template(self, template, name, install, owner="postgres", script=""):
+        """Copy a template() of that install, and run the script in the copy before a worker starts there."""
         # A template gets no worker, so the copy is one while it has the identity of the original.
-        self.sql(f'CREATE DATABASE "{name}" TEMPLATE {template} OWNER {owner} STRATEGY file_copy IS_TEMPLATE true')
+        with contextlib.closing(self._connect()) as session:
+            fetch(session, f'CREATE DATABASE "{name}" TEMPLATE {template} OWNER {owner}'
+                           " STRATEGY file_copy IS_TEMPLATE true")
+        self._copied_installs[name] = install
         self.sql(f"""UPDATE acemq.identity SET database = d.oid FROM pg_database d WHERE datname = current_database();
                      {script};
                      ALTER DATABASE "{name}" IS_TEMPLATE false""", dbname=name)
+
+    def drop_database(self, name):
+        self.ensure_running()
+        with contextlib.closing(self._connect()) as session:
+            for (gid,) in fetch(session, "SELECT gid FROM pg_prepared_xacts WHERE database = %s", (name,)):
+                self.sql("ROLLBACK PREPARED %s", (gid,), dbname=name)
+            self.note_installs(name)
+            self._copied_installs.pop(name, None)
+            fetch(session, f'DROP DATABASE IF EXISTS "{name}" WITH (FORCE)')
 
     @contextlib.contextmanager
     def encoded_database(self, name, encoding):
@@ -485,12 +514,7 @@ class Database:
 
     def drop(self):
         self.close()
-        self.cluster.ensure_running()
-        with contextlib.closing(self.cluster.connect()) as session:
-            for (gid,) in fetch(session, "SELECT gid FROM pg_prepared_xacts WHERE database = %s", (self.name,)):
-                self.cluster.sql("ROLLBACK PREPARED %s", (gid,), dbname=self.name)
-            self.cluster.note_installs(self.name)
-            fetch(session, f'DROP DATABASE IF EXISTS "{self.name}" WITH (FORCE)')
+        self.cluster.drop_database(self.name)
 
 
 def _literal(text):

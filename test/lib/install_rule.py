@@ -136,6 +136,7 @@ def follow_install(request, monkeypatch):
     monkeypatch.setattr(managed, "install", install_of(request.node) or "extension")
     monkeypatch.setattr(Cluster, "used", set())
     monkeypatch.setattr(Cluster, "installs_used", set())
+    monkeypatch.setattr(Cluster, "expected_install", install_of(request.node))
 
 
 @pytest.hookimpl(trylast=True)

@@ -4,15 +4,20 @@ import contextlib
 import functools
 import itertools
 import uuid
+from collections.abc import Iterator
 
 import pika
 import pytest
+from psycopg2.extensions import TRANSACTION_STATUS_IDLE, connection as Connection
 
 import managed
 from cluster import Cluster, Database, fetch
 from unusual import SHADOW, UNUSUAL
 
 _numbers = itertools.count(1)
+
+_DISCARD_ALL_BUT_PLANS = """CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DEALLOCATE ALL;
+    UNLISTEN *; SELECT pg_advisory_unlock_all(); DISCARD TEMP; DISCARD SEQUENCES"""
 
 
 @pytest.fixture
@@ -33,6 +38,35 @@ def module_db(module_databases, cluster, install):
     """A database without a broker.  The tests of a file share one for each install."""
     cluster.ensure_running()
     return module_databases(install)
+
+
+@pytest.fixture(scope="module")
+def module_sessions() -> dict[tuple[Database, int], Connection]:
+    """By database and start of the server.  They end with their database."""
+    return {}
+
+
+@pytest.fixture
+def module_session(module_db: Database, module_sessions: dict[tuple[Database, int], Connection],
+                   long_run: bool) -> Iterator[Connection]:
+    """A connection to module_db that is rolled back after the test.
+
+    The tests of a file share it, because a new session compiles every function again.  With --long, none do.
+    """
+    key = module_db, module_db.cluster.pid
+    session = module_sessions.pop(key, None) or module_db.connect()
+    yield session
+    if long_run or session.closed:
+        session.close()
+        return
+    session.rollback()
+    session.autocommit = True
+    if session.info.transaction_status != TRANSACTION_STATUS_IDLE:  # the test has sent its own BEGIN
+        fetch(session, "ROLLBACK")
+    fetch(session, _DISCARD_ALL_BUT_PLANS)
+    session.set_session(isolation_level="DEFAULT", readonly="DEFAULT", deferrable="DEFAULT", autocommit=False)
+    session.notices = []
+    module_sessions[key] = session
 
 
 @pytest.fixture

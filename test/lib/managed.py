@@ -78,11 +78,12 @@ class PlainDatabase(Database):
 @contextlib.contextmanager
 def plain_database(cluster, name, install=True, kind=PlainDatabase):
     """A database of OWNER, who has run the script in it."""
-    create_roles(cluster)
+    if not cluster.has_template("plain_template"):  # which keeps the roles from being dropped
+        create_roles(cluster)
     database = kind(cluster, name)
     try:
         if install and cluster.use_templates:
-            cluster.copy_template(cluster.template("plain_template", _install_script(), OWNER), name, OWNER,
+            cluster.copy_template(cluster.template("plain_template", _install_script(), OWNER), name, "plain", OWNER,
                                   "UPDATE acemq.settings SET origin = DEFAULT, lock_seed = DEFAULT")
         else:
             cluster.sql(f"CREATE DATABASE {name} OWNER {OWNER}")

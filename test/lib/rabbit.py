@@ -145,10 +145,18 @@ class Broker:
                 raise processes.StartFailed(f"rabbitmq-server did not start:\n{processes.tail(self.log)}")
             time.sleep(0.05)
 
+    def _listens(self):
+        try:
+            socket.create_connection(("127.0.0.1", self.port), 10).close()
+            return True
+        except OSError:
+            return False
+
     def _answers(self):
         """A full login, since the listener opens a little before the node accepts users."""
+        if not self._listens():
+            return False
         try:
-            socket.create_connection(("127.0.0.1", self.port), 10).close()  # a cheaper way to be refused
             self.connection("/").close()
             return True
         except (pika.exceptions.AMQPError, OSError):
@@ -197,7 +205,7 @@ class Broker:
             self.thaw()
         if not self.running:
             self.start()
-        elif not self._answers():
+        elif not self._listens():
             self.start_app()
 
     # -- troubles -----------------------------------------------------------

@@ -55,8 +55,8 @@ REGISTRATIONS = {
 
 
 @pytest.mark.parametrize("case", REGISTRATIONS)
-def test_registering_a_small_schema(offline, case):
-    assert growth_mb(offline, REGISTRATIONS[case]) < MAX_GROWTH_MB
+def test_registering_a_small_schema(module_db, case):
+    assert growth_mb(module_db, REGISTRATIONS[case]) < MAX_GROWTH_MB
 
 
 @pytest.mark.long_only

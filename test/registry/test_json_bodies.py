@@ -21,14 +21,12 @@ ADD = "acemq.outbox_add_bytes('', 'paid', %(body)s, version => %(version)s, cont
 
 
 @pytest.fixture
-def session(module_db):
+def session(module_session):
     """Version 1 of the subject paid cannot read version 2.  Nothing is committed."""
-    connection = module_db.connect()
     for version, schema in enumerate(SCHEMAS, 1):
-        fetch(connection, "SELECT acemq.schema_register_as('paid', %s, 'json-schema', %s)",
+        fetch(module_session, "SELECT acemq.schema_register_as('paid', %s, 'json-schema', %s)",
               (version, json.dumps(schema)))
-    yield connection
-    connection.close()
+    return module_session
 
 
 def outcome(session, body, content_type, version=1, headers=None, call=ADD):

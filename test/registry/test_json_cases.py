@@ -17,10 +17,9 @@ def cases(name):
 
 
 @pytest.fixture
-def session(module_db):
-    connection = module_db.connect(autocommit=True)
-    yield connection
-    connection.close()
+def session(module_session):
+    module_session.autocommit = True
+    return module_session
 
 
 @pytest.mark.parametrize("draft", ["draft4", "draft6", "draft7", "draft2019-09", "draft2020-12"])

@@ -19,10 +19,9 @@ TREE = {"type": "object", "properties": {"children": {"items": {"$ref": "#"}}}}
 
 
 @pytest.fixture
-def session(module_db):
-    connection = module_db.connect(autocommit=True)
-    yield connection
-    connection.close()
+def session(module_session):
+    module_session.autocommit = True
+    return module_session
 
 
 def check(session, schema, valid, invalid):

@@ -30,12 +30,10 @@ CALLS = [
 
 
 @pytest.fixture
-def session(module_db):
+def session(module_session):
     """Version 1 of the subject order is registered, and nothing is committed."""
-    connection = module_db.connect()
-    fetch(connection, REGISTER, ("order", 1, json.dumps(ORDER)))
-    yield connection
-    connection.close()
+    fetch(module_session, REGISTER, ("order", 1, json.dumps(ORDER)))
+    return module_session
 
 
 def refusal(session, statement, arguments=None):

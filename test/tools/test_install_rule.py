@@ -57,7 +57,8 @@ def test_one_install_without_a_reason_fails_the_collection(tmp_path):
 
 
 @pytest.mark.long_only
-def test_a_case_fails_on_the_wrong_install(tmp_path):
+@pytest.mark.parametrize("size", ["--release", "--long"], ids=["with templates", "without"])
+def test_a_case_fails_on_the_wrong_install(tmp_path, size):
     sample = """
 @pytest.fixture(scope="module")
 def shared(bare_cluster):
@@ -73,7 +74,7 @@ def test_hidden(request): request.getfixturevalue("shared").sql("SELECT")
 def test_right(bare_cluster, install):
     with managed.installed_database(bare_cluster, "a", install): pass
 """
-    said = run_pytest(tmp_path, {"test_a.py": sample}, "--long").stdout
+    said = run_pytest(tmp_path, {"test_a.py": sample}, size).stdout
     assert re.findall(r"^FAILED \S+::test_(\S+)", said, re.M) == [
         "shared[plain]", "own[plain]", "always_plain[extension]", "hidden"], said
     assert len(re.findall("^this case is for the install", said, re.M)) == 3 and "5 passed" in said
