@@ -38,6 +38,7 @@ copy_store_add(const Copy *copy)
 	    .body_len = copy->body.len,
 	    .not_before = copy->delay_us > 0 ? GetCurrentTimestamp() + copy->delay_us : 0,
 	    .not_mandatory = copy->kind == COPY_REPLY,
+	    .facts = copy->retry_facts,
 	});
 }
 

@@ -48,6 +48,8 @@ typedef struct Copy
 	const char *facts;   /* a JSON object with its cause: see acemq._dead_letter_add() */
 	bool needs_row;      /* so it goes to the table, whatever the consumer's options have become */
 	bool suspect;        /* reading its body may end the process */
+
+	const char *retry_facts; /* of a retry, a JSON object for the outbox's column `headers`, or NULL */
 } Copy;
 
 /* Inside consumer_store_transact() or verdict_store_transact().  The transaction fails if this does. */

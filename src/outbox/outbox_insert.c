@@ -422,6 +422,8 @@ outbox_record_encoded(const EncodedMessage *encoded)
 	RowValues row;
 	int64 id;
 
+	if (encoded->facts != NULL)
+		message.headers = DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(encoded->facts)));
 	fill_row(&row, &message);
 	if (encoded->not_mandatory)
 		set_value(&row, OUTBOX_MANDATORY, BoolGetDatum(false));

@@ -37,6 +37,7 @@ typedef struct EncodedMessage
 	Size body_len;
 	TimestampTz not_before; /* 0: at once */
 	bool not_mandatory;     /* it counts as published even if no queue takes it */
+	const char *facts;      /* a JSON object for the column `headers`, which is not sent; or NULL */
 } EncodedMessage;
 
 /* Add it as it is: no deduplication, JSON check, size limit, claim check or inherited context. */

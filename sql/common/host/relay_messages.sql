@@ -71,7 +71,7 @@ COMMENT ON FUNCTION acemq._leave_expired_key IS
     'internal: makes a call that cannot see a new dead letter with its key fail';
 
 -- `kind` is retry, dead_lettered, parked or reply.  The arguments from `place` on are for the table
--- of dead letters.
+-- of dead letters, except that the `place` of a retry has what outbox_copies() shows.
 CREATE OR REPLACE FUNCTION acemq._consume_copy(
     id uuid, kind text, message_id text, properties bytea, body bytea, delay_us bigint, reply_to text,
     place text, m acemq.message, payload bytea, error text, error_code text, error_context text,
@@ -109,12 +109,12 @@ BEGIN
             HINT = 'Return less, or raise max_body_size in acemq.settings.';
     END IF;
     INSERT INTO acemq.outbox (message_id, exchange, routing_key, content_type, properties, body,
-                              not_before, mandatory)
+                              not_before, mandatory, headers)
     VALUES (coalesce(nullif(acemq._shortened(message_id, 255), ''), gen_random_uuid()::text), '',
             CASE kind WHEN 'retry' THEN c.queue WHEN 'dead_lettered' THEN c.queue || '.dlq'
                       WHEN 'parked' THEN c.queue || '.parked' WHEN 'reply' THEN reply_to END,
             '', properties, body, clock_timestamp() + nullif(delay_us, 0) * interval '1 us',
-            CASE kind WHEN 'reply' THEN false END)
+            CASE kind WHEN 'reply' THEN false END, CASE kind WHEN 'retry' THEN facts END)
     RETURNING outbox.id INTO added;
     IF NOT FOUND THEN
         RAISE triggered_data_change_violation USING
