@@ -7,7 +7,10 @@
  */
 #include "answers.h"
 
+#include <math.h>
+
 #include "catalog/pg_type_d.h"
+#include "mb/pg_wchar.h"
 
 void
 answer_string(FILE *out, const char *value)
@@ -18,12 +21,17 @@ answer_string(FILE *out, const char *value)
 		return;
 	}
 	fputc('"', out);
-	for (const unsigned char *c = (const unsigned char *) value; *c != '\0'; c++)
+	while (*value != '\0')
 	{
-		if (*c < ' ' || *c == '"' || *c == '\\')
-			fprintf(out, "\\u%04x", *c);
+		int width = pg_encoding_verifymbchar(PG_UTF8, value, (int) strnlen(value, MAX_MULTIBYTE_CHAR_LEN));
+
+		if (width < 0)
+			fputs("\\ufffd", out);
+		else if ((unsigned char) *value < ' ' || *value == '"' || *value == '\\')
+			fprintf(out, "\\u%04x", *value);
 		else
-			fputc(*c, out);
+			fwrite(value, 1, width, out);
+		value += Max(width, 1);
 	}
 	fputc('"', out);
 }
@@ -49,7 +57,7 @@ write_row(FILE *out, const PGresult *rows, int row)
 }
 
 void
-answer_rows(FILE *out, const PGresult *rows, const char *warning)
+answer_rows(FILE *out, const PGresult *rows, const char *warning, double work_ms)
 {
 	fputs("{\"rows\":[", out);
 	for (int row = 0; row < PQntuples(rows); row++)
@@ -60,11 +68,11 @@ answer_rows(FILE *out, const PGresult *rows, const char *warning)
 	}
 	fputs("],\"warning\":", out);
 	answer_string(out, warning);
-	fputc('}', out);
+	fprintf(out, ",\"ms\":%ld}", lround(work_ms));
 }
 
 void
-answer_failure(FILE *out, const CallFailure *failure)
+answer_failure(FILE *out, const CallFailure *failure, double work_ms)
 {
 	fputs("{\"error\":{\"code\":", out);
 	answer_string(out, failure->code);
@@ -74,5 +82,5 @@ answer_failure(FILE *out, const CallFailure *failure)
 	answer_string(out, failure->detail);
 	fputs(",\"hint\":", out);
 	answer_string(out, failure->hint);
-	fputs("}}", out);
+	fprintf(out, "},\"ms\":%ld}", lround(work_ms));
 }

@@ -20,13 +20,13 @@ typedef struct CallFailure
 	char hint[FAILURE_TEXT_SIZE];
 } CallFailure;
 
-/* A JSON string, or null. */
+/* A JSON string of valid UTF-8, or null. */
 extern void answer_string(FILE *out, const char *value);
 
-/* {"rows": [{COLUMN: VALUE, ...}, ...], "warning": TEXT} */
-extern void answer_rows(FILE *out, const PGresult *rows, const char *warning);
+/* {"rows": [{COLUMN: VALUE, ...}, ...], "warning": TEXT, "ms": NUMBER} */
+extern void answer_rows(FILE *out, const PGresult *rows, const char *warning, double work_ms);
 
-/* {"error": {"code", "message", "detail", "hint"}} */
-extern void answer_failure(FILE *out, const CallFailure *failure);
+/* {"error": {"code", "message", "detail", "hint"}, "ms": NUMBER} */
+extern void answer_failure(FILE *out, const CallFailure *failure, double work_ms);
 
 #endif /* ACEMQ_CONSOLE_ANSWERS_H */

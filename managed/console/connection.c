@@ -11,6 +11,7 @@
 #include <poll.h>
 #include <time.h>
 
+#include "base/libpq_input.h"
 #include "base/text.h"
 
 /* How long the answer to a statement may take, which is a little more than its statement_timeout. */
@@ -64,18 +65,18 @@ keep_warning(void *argument, const PGresult *notice)
 
 /* ---- one exchange with the server ---- */
 
-static time_t
+static double
 monotonic_seconds(void)
 {
 	struct timespec now;
 
 	clock_gettime(CLOCK_MONOTONIC, &now);
-	return now.tv_sec;
+	return (double) now.tv_sec + (double) now.tv_nsec / 1e9;
 }
 
 /* Send and read until PQgetResult() would not block.  Returns why that has failed, or NULL. */
 [[nodiscard]] static const char *
-await_result(PGconn *conn, time_t deadline)
+await_result(PGconn *conn, double deadline)
 {
 	while (PQisBusy(conn))
 	{
@@ -86,7 +87,7 @@ await_result(PGconn *conn, time_t deadline)
 			return PQerrorMessage(conn);
 		if (monotonic_seconds() > deadline)
 			return "the database does not answer";
-		if (PQisBusy(conn) && poll(&waited, 1, 1000) > 0 && !PQconsumeInput(conn))
+		if (PQisBusy(conn) && poll(&waited, 1, 1000) > 0 && !libpq_consume_input(conn))
 			return PQerrorMessage(conn);
 	}
 	return PQstatus(conn) == CONNECTION_OK ? NULL : PQerrorMessage(conn);
@@ -96,18 +97,19 @@ await_result(PGconn *conn, time_t deadline)
 [[nodiscard]] static PGresult *
 receive(ConsoleConnection *connection, bool is_sent, int seconds)
 {
-	time_t deadline = monotonic_seconds() + seconds;
+	double began = monotonic_seconds();
 	const char *loss = is_sent ? NULL : PQerrorMessage(connection->conn);
 	PGresult *last = NULL;
 	PGresult *next;
 	const char *code;
 
-	while (loss == NULL && (loss = await_result(connection->conn, deadline)) == NULL &&
+	while (loss == NULL && (loss = await_result(connection->conn, began + seconds)) == NULL &&
 	       (next = PQgetResult(connection->conn)) != NULL)
 	{
 		PQclear(last);
 		last = next;
 	}
+	connection->exchange_ms = 1000 * (monotonic_seconds() - began);
 	code = PQresultErrorField(last, PG_DIAG_SQLSTATE);
 	if (loss == NULL && (PQresultStatus(last) == PGRES_TUPLES_OK || PQresultStatus(last) == PGRES_COMMAND_OK))
 		return last;
@@ -234,6 +236,23 @@ begin(ConsoleConnection *connection, bool writes)
 	return connection_open(connection) && command(connection, sql, ANSWER_S);
 }
 
+/*
+ * SQL_ASCII counts bytes, so a text that SQL has shortened can end within a character.  The server would refuse to
+ * send that as UTF8.  So it is to send its bytes unchecked, and answer_string() replaces the invalid ones.
+ */
+[[nodiscard]] static bool
+accept_any_bytes(ConsoleConnection *connection)
+{
+	const char *encoding = PQparameterStatus(connection->conn, "server_encoding");
+
+	if (encoding == NULL || strcmp(encoding, "SQL_ASCII") != 0)
+		return true;
+	if (command(connection, "SET LOCAL client_encoding = SQL_ASCII", CONTROL_S))
+		return true;
+	connection_close(connection);
+	return false;
+}
+
 static void
 roll_back(ConsoleConnection *connection)
 {
@@ -249,12 +268,16 @@ PGresult *
 connection_run(ConsoleConnection *connection, const NamedStatement *statement, int count, const char *const *values)
 {
 	PGresult *rows;
+	double round_trip_ms;
 
-	if (!begin(connection, statement->writes))
+	connection->work_ms = 0;
+	if (!begin(connection, statement->writes) || !accept_any_bytes(connection))
 		return NULL;
+	round_trip_ms = connection->exchange_ms;
 	connection->warning[0] = '\0';
 	rows = receive(connection, PQsendQueryParams(connection->conn, statement->sql, count, NULL, values, NULL, NULL, 0),
 	               ANSWER_S);
+	connection->work_ms = Max(connection->exchange_ms - round_trip_ms, 0);
 	if (rows == NULL)
 	{
 		roll_back(connection);

@@ -14,6 +14,8 @@ typedef struct ConsoleConnection
 	PGconn *conn;                    /* NULL while it is closed */
 	CallFailure failure;             /* why the last function has failed */
 	char warning[FAILURE_TEXT_SIZE]; /* the first warning of the last statement */
+	double work_ms;                  /* how long the server has taken for that */
+	double exchange_ms;              /* how long the last answer has taken */
 } ConsoleConnection;
 
 /* Connect unless it is open, and check that the database's acemq and the role suit the console. */

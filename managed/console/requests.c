@@ -23,6 +23,9 @@
 #define IDLE_S         60
 #define DIGITS         "0123456789"
 
+/* For the headers.  A browser sends the cookies of every application on 127.0.0.1, and each takes room for its record. */
+#define CLIENT_MEMORY ((size_t) 1024 * 1024)
+
 typedef struct RequestBody
 {
 	size_t announced;
@@ -289,5 +292,5 @@ requests_serve(int listener, const char *token, bool is_read_only)
 	return MHD_start_daemon(MHD_USE_AUTO_INTERNAL_THREAD | MHD_USE_THREAD_PER_CONNECTION, 0, NULL, NULL, on_request,
 	                        NULL, MHD_OPTION_LISTEN_SOCKET, listener, MHD_OPTION_CONNECTION_LIMIT, MAX_CLIENTS,
 	                        MHD_OPTION_CONNECTION_TIMEOUT, IDLE_S, MHD_OPTION_NOTIFY_COMPLETED, on_completed, NULL,
-	                        MHD_OPTION_END) != NULL;
+	                        MHD_OPTION_CONNECTION_MEMORY_LIMIT, CLIENT_MEMORY, MHD_OPTION_END) != NULL;
 }

@@ -10,16 +10,33 @@ interface Preview {
   payload: Nullable;
 }
 
-interface Retry {
+/** What a message waits for. */
+interface Wait {
+  due_at: Nullable;
+  awaits_release: boolean;
+  /** Null if it has no consumer. */
+  consumer_state: Nullable;
+  is_endpoint: boolean | null;
+}
+
+interface WaitingMessage extends Wait {
   id: string;
   message_id: Nullable;
-  queue: string;
-  about: Nullable;
-  due_at: string;
+  type: Nullable;
+  consumer: string;
+  error: Nullable;
+}
+
+interface QueueCount {
+  name: string;
+  messages: string;
+  consumers: string;
+  checked_at: string;
+  is_old: boolean;
 }
 
 /** The statements that change one thing.  It is done if there is a row, unless that says otherwise. */
-type SingleWrite = "pause" | "resume" | "skip" | "release" | "give_up" | "retry" | "discard" | "restore";
+type SingleWrite = "pause" | "resume" | "skip" | "release" | "give_up" | "change" | "correct";
 
 interface Rows
   extends
@@ -38,7 +55,12 @@ interface Rows
   consumers: {
     name: string;
     queue: string;
+    /** A JSON array of queues. */
+    moving_from: Nullable;
+    token: string;
     is_endpoint: boolean;
+    is_reader: boolean;
+    stopped_by: Nullable;
     state: string;
     problem: Nullable;
     last_error: Nullable;
@@ -46,12 +68,20 @@ interface Rows
     acked: string;
     retried: string;
     waiting: Nullable;
+    /** When `waiting` was counted, if that is too long ago. */
+    old_count_at: Nullable;
     dead_in_broker: string;
+    old_dead_count_at: Nullable;
     dead: string;
   };
+  releasing: { name: string };
+  resume_effects: { token: string; is_paused: boolean; stopped_by: Nullable; retries: string; released: string };
   sagas: { name: string; unfinished: string; stalled: string; unresolved: string; example: Nullable };
   unsent: {
     id: string;
+    token: string;
+    ordering_key: Nullable;
+    behind: string;
     message_id: string;
     exchange: string;
     routing_key: string;
@@ -59,7 +89,8 @@ interface Rows
     last_error: Nullable;
     state: string;
   };
-  dead_queues: { name: string; messages: string };
+  queues: QueueCount;
+  dead_queues: QueueCount;
   groups: {
     error_group: string;
     consumer: string;
@@ -68,25 +99,24 @@ interface Rows
     first_id: string;
     last_id: string;
     last_failed_at: string;
+    message_id: Nullable;
     type: Nullable;
     /** A JSON array of the errors of its first hundred dead letters, each with its count. */
     texts: Nullable;
     error_context: Nullable;
-    cause: Nullable;
-    awaits_release: boolean;
   };
   letters: Preview & {
     consumer: string;
     error: Nullable;
-    awaits_release: boolean;
     ordering_key: Nullable;
     held: Nullable;
     failed_at: string;
   };
-  held_retries: Retry;
-  outbox_retries: Retry;
-  message: {
+  held_waits: WaitingMessage;
+  outbox_retries: WaitingMessage;
+  message: Wait & {
     id: string;
+    token: string;
     kind: "dead_lettered" | "parked" | "held";
     consumer: string;
     queue: string;
@@ -100,21 +130,17 @@ interface Rows
     error: Nullable;
     error_code: Nullable;
     error_context: Nullable;
-    cause: Nullable;
-    awaits_release: boolean;
     failed_at: Nullable;
-    due_at: Nullable;
     ordering_key: Nullable;
     held: Nullable;
     holds_key: boolean;
     headers: Nullable;
     is_corrected: boolean;
-    digest: string;
   };
   body: {
     /** The whole payload, or null. */
     payload: Nullable;
-    /** The first bytes, in hex. */
+    /** The bytes in hex, or the first ones of a large body. */
     start: string;
     size: string;
   };
@@ -122,10 +148,13 @@ interface Rows
   repairs: { at: string; action: string; role: string; login: string };
   changes: { path: string; old_value: Nullable; new_value: Nullable; total: string };
   check: { breach: Nullable };
-  outbox_message: {
+  outbox_message: Wait & {
     id: string;
     message_id: string;
-    type: string;
+    type: Nullable;
+    is_retry: boolean;
+    /** Why its consumer has failed or postponed it. */
+    error: Nullable;
     exchange: string;
     routing_key: string;
     ordering_key: Nullable;
@@ -146,5 +175,18 @@ interface Rows
   };
   next_range: { reached: Nullable };
   find_in_payloads: Preview & { consumer: string };
-  bindings: { exchange: string; routing_key: string; target: string; is_queue: boolean; state: string };
+  topology: {
+    kind: "exchange" | "queue" | "binding";
+    name: string;
+    state: string;
+    type: Nullable;
+    fallback: Nullable;
+    /** This and the following are those of a binding. */
+    exchange: Nullable;
+    routing_key: Nullable;
+    target: Nullable;
+    to_queue: boolean;
+    x_match: Nullable;
+    arguments: Nullable;
+  };
 }

@@ -65,7 +65,7 @@ def places(database):
             "Dead letters by error": ("letters", "holds "),
             "A group": (f"group?db=0&group={flood}", "of this kind"),
             "A late page of all dead letters": (f"all?db=0&after={last - 100}", "Next page"),
-            "Waiting for a retry": ("retries", "holding their key"),
+            "Waiting": ("retries", "held in the database"),
             "One message": (f"message?db=0&id={holder}", "Waiting behind it: 1"),
             "Find": ("find?id=k777", "keyed777"),
             "Flow": ("flow", "over 1,000")}

@@ -44,7 +44,7 @@ def test_the_incident(services, visit):
     find(page, " order-33 ")
     button(row(page, "dead lettered"), "Open").click()
     correct(page, "EURO", "EUR")
-    expect_toast(page, "placed-33 is on its way")
+    expect_toast(page, "A retry of placed-33 was requested")
 
     find(page, "order-34")
     button(row(page, "dead lettered"), "Open").click()

@@ -92,15 +92,42 @@ def test_a_correction_is_checked_while_it_is_typed(db, visit):
     go(page, f"message?db=0&id={letter}")
     editor, verdict = page.get_by_role("textbox", name="Payload"), page.locator(".verdict")
     for text, said in [('{"euros": 1}', "refused"), ('{"cents": 1,}', "not JSON"), ("", "not JSON"),
-                       ('{"cents": "\\u0000"}', "not JSON"), ('"' + "x" * 5_000_000 + '"', "at most 4 MB")]:
+                       ('{"cents": "\\u0000"}', "refused"), ('"' + "x" * 5_000_000 + '"', "at most 4 MB")]:
         editor.fill('{"cents": 2}')
         expect(verdict).to_contain_text("passes")
         editor.fill(text)
         expect(verdict).to_contain_text(said)
         expect(button(page, "Retry with correction")).to_be_disabled()
     editor.fill('{"cents":1}')
-    expect(verdict).to_contain_text("the same JSON")
+    expect(verdict).to_contain_text("the same values")
+    editor.fill('{"cents": 1}')
     expect(button(page, "Retry")).to_be_enabled()
+
+
+@pytest.mark.long_only
+def test_a_correction_keeps_the_text_of_the_body(db, visit):
+    failing_consumer(db)
+    body = '\ufeff{\r\n  "$type": "Paid",\r\n  "id": 1.10,\r\n  "name": "a\u200bb"\r\n}'
+    letter = dead_letter(db, body)
+    page = visit(db)
+    go(page, f"message?db=0&id={letter}")
+    editor, verdict = page.get_by_role("textbox", name="Payload"), page.locator(".verdict")
+    edit(page, "1.10,", '1.10, "ok" 1,')
+    expect(verdict).to_contain_text("line 3, column 20")
+
+    draft = editor.input_value()
+    button(page, "Flow").click()
+    expect(editor).to_have_count(0)
+    page.go_back()
+    expect(editor).to_have_value(draft)
+
+    page.route("**/call/0/check", lambda route: route.abort(), times=1)
+    edit(page, '"ok" 1', '"ok": 1')
+    expect(verdict).to_contain_text("passes")
+    button(page, "Retry with correction").click()
+    confirm(page, "Retry")
+    await_effects(db, 1)
+    assert bytes(db.value("SELECT body FROM effects")).decode() == body.replace("1.10,", '1.10, "ok": 1,')
 
 
 @pytest.mark.long_only
@@ -125,16 +152,16 @@ def test_only_a_whole_body_can_be_edited(db, visit):
     failing_consumer(db)
     page = visit(db)
     cases = [(json.dumps({"note": "é" * 300_000}, ensure_ascii=False), "only the start", False),
-             ("{" + " " * 60_000, "only the start", False),
+             ("{" + " " * 600_000, "only the start", False),
              (b"\xff\x00\x01", "ff0001", False),
              ('{"a": ' * 2000 + "1" + "}" * 2000, "14,001 bytes", True),
-             ('\ufeff{"broken": ', "shown as text", True)]
+             ('\ufeff{"broken": ', "no valid JSON", True)]
     for number, (body, text, is_editable) in enumerate(cases):
         go(page, f"message?db=0&id={dead_letter(db, body, f'm{number}')}")
         expect(page.get_by_role("heading", level=1)).to_contain_text(f"m{number}")
         expect(card(page, "Payload")).to_contain_text(text)
         expect(page.get_by_role("textbox", name="Payload")).to_have_count(int(is_editable))
-    correct(page, '\\ufeff{"broken": ', '{"ok": 1}')
+    correct(page, '{"broken": ', '{"ok": 1}')
     assert await_effects(db, 1)[0]["payload"] == {"ok": 1}
 
 
@@ -149,7 +176,7 @@ def test_a_message_that_waits_for_its_retry_or_its_turn(db, visit):
     expect(page.locator("tbody tr")).to_have_count(1)
     button(page, "first").click()
     button(card(page, "Waiting behind it"), "second").click()
-    expect(page.get_by_text("when it has its turn")).to_be_visible()
+    expect(page.get_by_text("waits for its turn")).to_be_visible()
     expect(button(page, "Discard")).to_have_count(0)
     page.go_back()
     correct(page, '"key"', '"ok": 1, "key"')
@@ -157,14 +184,17 @@ def test_a_message_that_waits_for_its_retry_or_its_turn(db, visit):
 
 
 @pytest.mark.long_only
-def test_nobody_is_invited_to_discard_what_waits_for_a_release(db, visit):
+def test_what_waits_for_a_release_is_no_dead_letter_and_nobody_is_invited_to_discard_it(db, visit):
     failing_consumer(db)
     call(db, "consumer_defer", "q", "paid")
-    dead_letter(db, '{"ok": 1}', type="paid")
+    publish(db, {"ok": 1}, message_id="early", type="paid")
+    await_until(lambda: db.sql("SELECT FROM acemq.dead_letter"))
     page = visit(db)
     go(page, "letters")
+    expect(page.get_by_text("The table has no dead letters.")).to_be_visible()
+    button(page, "Waiting").click()
     expect(row(page, "waits for a release").get_by_role("button")).to_have_count(0)
-    row(page, "waits for a release").get_by_role("link").click()
-    expect(page.get_by_text("without its consumer_defer()")).to_be_visible()
+    button(page, "early").click()
+    expect(page.locator(".note")).to_contain_text("consumer_defer()")
     expect(card(page, "Payload")).to_contain_text('"ok": 1')
     expect(button(page, "Discard")).to_have_count(0)

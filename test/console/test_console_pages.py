@@ -113,7 +113,7 @@ def test_find_says_what_it_cannot_know_and_shows_a_kept_payload(db, visit):
 
     dead_letter(db, '{"customer": "ada"}')
     find(page, "ada")
-    button(page, "Search the dead letters' payloads").click()
+    button(page, "Search the payloads").click()
     expect(row(page, '"customer": "ada"')).to_be_visible()
     expect(page.get_by_text("That is all.")).to_be_visible()
 
@@ -130,7 +130,7 @@ def test_a_database_that_is_frozen_or_missing_is_named_while_the_others_answer(d
         find(page, "m")
         expect(row(page, "dead lettered")).to_be_visible()
         expect(page.locator(".failure")).to_contain_text('database "misspelt" does not exist')
-        expect(page.get_by_text(f"{offline.name} is slow to answer")).to_be_visible()
+        expect(page.get_by_text(f"{offline.name}: slow to answer")).to_be_visible()
     finally:
         os.kill(frozen, signal.SIGCONT)
 
@@ -170,7 +170,7 @@ def test_pause_resume_and_skip(db, visit):
     await_consumer(db, state="paused")
     publish_numbers(db, [1])
     button(page, "Resume").click()
-    confirm(page, "Resume", "Every dead letter that holds one of its keys is tried again")
+    confirm(page, "Resume", "No dead letter is retried")
     button(page, "Skip").click()
     confirm(page, "Skip")
     await_dead(db, 1)
@@ -230,7 +230,7 @@ def test_the_flow_has_many_routing_keys_above_their_line(db, visit):
     page = visit(db)
     go(page, "flow")
     edge = page.locator(".edge").filter(has_text="order.event10")
-    whole, label = edge.bounding_box(), edge.locator("span").bounding_box()
+    whole, label = edge.bounding_box(), edge.locator("div").bounding_box()
     assert label["y"] + label["height"] <= whole["y"] + whole["height"] / 2 + 1
 
 

@@ -1,5 +1,6 @@
 """The console's server, without a browser: who may call it, and what it says when something is wrong."""
 
+import json
 import os
 import pathlib
 import re
@@ -16,6 +17,7 @@ from console import ON_CALL, Console, as_operator, as_role
 from consuming import role
 from managed import program
 from proxy import Tunnel
+from tls_gateway import TlsGateway
 
 STATEMENTS = re.findall(r"^-- @(read|write) (\w+)\n(.*?)(?=^-- @|\Z)",
                         (pathlib.Path(__file__).parents[2] / "managed/console/web/statements.sql").read_text(),
@@ -118,7 +120,7 @@ def test_a_read_cannot_write(offline):
                    ALTER VIEW acemq.queues RENAME TO former_queues;
                    CREATE FUNCTION write() RETURNS text LANGUAGE sql
                    AS $$ INSERT INTO public.written DEFAULT VALUES RETURNING 'q.dlq' $$;
-                   CREATE VIEW acemq.queues AS SELECT write() AS name, 1 AS messages;
+                   CREATE VIEW acemq.queues AS SELECT write() AS name, 1 AS messages, 0 AS consumers, now() AS checked_at;
                    GRANT SELECT ON acemq.queues TO PUBLIC""")
     with Console(dbname) as console:
         assert console.call("dead_queues")["error"]["code"] == "25006"
@@ -210,3 +212,22 @@ def test_a_write_whose_commit_is_not_answered_is_not_repeated(offline):
             error = console.call("pause", "c")["error"]
             assert (error["code"], len(tunnel.links)) == ("08007", 1)
             assert "may or may not" in error["message"] and is_paused(offline)
+
+
+def test_the_cookies_of_other_applications_do_no_harm(console):
+    """A browser sends those of all ports of 127.0.0.1."""
+    for count, size in [(32, 4000), (3000, 15)]:
+        cookies = "; ".join(f"c{number}={'x' * size}" for number in range(count))
+        assert console.request("GET", "/", Cookie=cookies).status == 200
+        assert console.request("POST", "/call/0/status", Cookie=cookies).status == 200
+
+
+def test_an_answer_in_large_tls_records_is_read_to_its_end(module_db):
+    """libpq reads only a part of such a record, and the socket does not tell of the rest."""
+    as_operator(module_db)
+    with TlsGateway(module_db.cluster) as gateway:
+        dbname = f"host=127.0.0.1 port={gateway.port} sslmode=require dbname={module_db.name} user={ON_CALL}"
+        with Console(dbname) as console:
+            names = [f"{number:0700}" for number in range(30)]
+            changes = console.rows("changes", "{}", json.dumps(dict.fromkeys(names, 1)))
+            assert sorted(change["path"] for change in changes) == names

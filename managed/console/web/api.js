@@ -2,14 +2,19 @@
 
 import { sqlLiteral } from "./text.js";
 
+// The console ends each of its waits sooner, so only a frozen console or tunnel takes this long.
+const REQUEST_MS = 120_000;
+const STATEMENT_TIMEOUT = "57014";
+
 /** An error of PostgreSQL, or one of the console in the same form. */
 export class Failure extends Error {
-  /** @param {{ message: string, code?: string, detail?: string, hint?: string }} fields */
-  constructor({ message, code = "", detail = "", hint = "" }) {
+  /** @param {{ message: string, code?: string, detail?: string, hint?: string, ms?: number }} fields */
+  constructor({ message, code = "", detail = "", hint = "", ms = 0 }) {
     super(message);
     this.code = code;
     this.detail = detail;
     this.hint = hint;
+    this.ms = ms;
   }
 
   /** @param {unknown} error */
@@ -34,7 +39,8 @@ let token = "";
 async function post(path, body, writes) {
   let response, text;
   try {
-    response = await fetch(path, { method: "POST", headers: { Authorization: `Bearer ${token}` }, body });
+    const headers = { Authorization: `Bearer ${token}` };
+    response = await fetch(path, { method: "POST", headers, body, signal: AbortSignal.timeout(REQUEST_MS) });
     text = await response.text();
   } catch {
     throw new Failure({
@@ -45,7 +51,7 @@ async function post(path, body, writes) {
   }
   if (!response.ok) throw new Failure({ message: text });
   const answer = JSON.parse(text);
-  if (answer.error) throw new Failure(answer.error);
+  if (answer.error) throw new Failure({ ...answer.error, ms: answer.ms });
   return answer;
 }
 
@@ -101,7 +107,7 @@ export class Call {
     return `${this.#statement.sql.replace(/\$(\d)/g, (_, place) => sqlLiteral(this.values[place - 1] ?? ""))};`;
   }
 
-  /** @returns {Promise<{ rows: Rows[Name][], warning: string }>} */
+  /** @returns {Promise<{ rows: Rows[Name][], warning: string, ms: number }>} */
   async run() {
     if (this.values.some((value) => value.includes("\0") || !value.isWellFormed())) {
       throw new Failure({ message: "PostgreSQL cannot take a zero byte or half a surrogate pair." });
@@ -118,6 +124,8 @@ export class Call {
 export class Reader {
   /** @type {Call[]} */
   calls = [];
+  /** The milliseconds that the server has spent on them, without the waits that have ended in an error. */
+  cost = 0;
 
   /** @param {Database} db */
   constructor(db) {
@@ -132,7 +140,14 @@ export class Reader {
   async rows(name, ...values) {
     const call = new Call(this.db, name, ...values);
     this.calls.push(call);
-    return (await call.run()).rows;
+    try {
+      const { rows, ms } = await call.run();
+      this.cost += ms;
+      return rows;
+    } catch (error) {
+      if (error instanceof Failure && error.code === STATEMENT_TIMEOUT) this.cost += error.ms;
+      throw error;
+    }
   }
 
   /**

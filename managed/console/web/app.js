@@ -1,13 +1,15 @@
 // Takes the token from the link, and shows the page that the address names.
 
+import { clearToastOfOtherPage } from "./actions.js";
 import { Failure, connect, databases, settings } from "./api.js";
 import { fill, h, part } from "./dom.js";
 import { findPage } from "./find.js";
 import { flowPage } from "./flow.js";
-import { allLettersPage, groupPage, groupsPage, retriesPage } from "./letters.js";
+import { allLettersPage, groupPage, groupsPage } from "./letters.js";
 import { refreshAll, stopAll } from "./live.js";
 import { messagePage, outboxMessagePage } from "./message.js";
 import { nowPage } from "./now.js";
+import { waitingPage } from "./waiting.js";
 import { address, badge, failure } from "./widgets.js";
 
 /**
@@ -24,7 +26,7 @@ const PAGES = new Map([
   ["now", { title: "Now", section: "#now", draw: nowPage }],
   ["letters", { title: "Dead letters", section: "#letters", draw: groupsPage }],
   ["all", { title: "All dead letters", section: "#letters", draw: allLettersPage }],
-  ["retries", { title: "Waiting for a retry", section: "#letters", draw: retriesPage }],
+  ["retries", { title: "Waiting", section: "#letters", draw: waitingPage }],
   ["group", { title: "A group of dead letters", section: "#letters", draw: groupPage }],
   ["message", { title: "One message", section: "#letters", draw: messagePage }],
   ["outbox", { title: "One message", draw: outboxMessagePage }],
@@ -40,6 +42,7 @@ function showPage() {
   const parameters = Object.fromEntries(new URLSearchParams(search));
   const asked = databases.filter(({ number }) => [undefined, String(number)].includes(parameters.db));
   stopAll();
+  clearToastOfOtherPage();
   document.querySelector("dialog")?.close();
   document.title = `${page?.title ?? "No such page"} · acemq`;
   for (const link of document.querySelectorAll("header nav a")) {

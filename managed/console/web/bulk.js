@@ -3,7 +3,7 @@
 // A group can grow while its question is open.  So it is counted first, and the calls leave alone what has failed
 // since.  They go oldest first, and each takes as many as fit into about a second, since bodies can be large.
 
-import { confirm, toast, writeButton } from "./actions.js";
+import { confirm, prepareQuestion, toast, writeButton } from "./actions.js";
 import { Call, Failure, Reader } from "./api.js";
 import { element, fill, h } from "./dom.js";
 import { errorsOf } from "./groups.js";
@@ -34,7 +34,7 @@ const DISCARD = {
   statement: "discard_group",
   verb: "Discard",
   past: "Discarded",
-  text: "They are deleted for good. The messages that wait behind them go on without them.",
+  text: "They are deleted for good. The messages that wait behind them are then handled without them.",
 };
 
 /**
@@ -89,17 +89,14 @@ async function run(db, bulk, group) {
 /**
  * @param {Database} db
  * @param {Bulk} bulk
- * @param {string} errorGroup
+ * @param {Rows["groups"] | undefined} group  As it has just been counted.
  */
-async function askAndRun(db, bulk, errorGroup) {
-  toast("Counting…");
-  const [group] = await new Reader(db).rows("groups", errorGroup, "0");
+async function askAndRun(db, bulk, group) {
   if (!group) {
     toast("That group is empty now.");
     refreshAll();
     return;
   }
-  toast(null);
   const { commonest, variety } = errorsOf(group);
   const isConfirmed = await confirm({
     verb: bulk.verb,
@@ -119,10 +116,10 @@ async function askAndRun(db, bulk, errorGroup) {
  * @param {Rows["groups"]} group
  */
 export function groupButtons(db, group) {
-  const { error_group, consumer, awaits_release } = group;
-  if (awaits_release) return [];
+  const { error_group, consumer } = group;
+  const count = () => new Reader(db).rows("groups", error_group, "0");
   return [DISCARD, RETRY].map((bulk) => {
-    const start = () => askAndRun(db, bulk, error_group).catch((error) => toast(failure(Failure.of(error)), true));
+    const start = () => prepareQuestion(count, ([counted]) => askAndRun(db, bulk, counted));
     return writeButton(bulk.verb, start, { about: `${errorsOf(group).commonest} (${consumer})` });
   });
 }

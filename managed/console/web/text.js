@@ -4,7 +4,7 @@
 const INVISIBLE = /(?![ \t\n])[\p{Cc}\p{Cf}\p{Z}\p{Default_Ignorable_Code_Point}]/gu;
 
 /** @param {string} text */
-function escapeAll(text) {
+export function escapeAll(text) {
   return text
     .split("")
     .map((unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`)
@@ -20,11 +20,30 @@ export function visible(text) {
 }
 
 /**
- * For an id or a key, in which a line break or a space at the end matters too.
+ * For an id or a key, in which a line break, a space at the end or a second space matters too.
  * @param {string} text
  */
 export function exact(text) {
-  return text === "" ? '""' : visible(text).replace(/[\t\n]|^ | $/g, escapeAll);
+  return text === "" ? '""' : visible(text).replace(/[\t\n]|^ | $| (?= )/g, escapeAll);
+}
+
+/**
+ * Undoes the escapes of these pages and of JSON, for text that was copied from either.
+ * @param {string} text
+ */
+export function unescaped(text) {
+  return text.replace(/\\(?:u[0-9a-fA-F]{4}|["\\/bfnrt])/g, (escape) => JSON.parse(`"${escape}"`));
+}
+
+/**
+ * The ways in which a body can spell a text that somebody has typed or copied.
+ * @param {string} text
+ */
+export function spellings(text) {
+  const plain = [text, unescaped(text)];
+  const inJson = plain.map((each) => JSON.stringify(each).slice(1, -1));
+  const inAscii = inJson.map((each) => each.replace(/\P{ASCII}/gu, escapeAll));
+  return [...new Set([...plain, ...inJson, ...inAscii])];
 }
 
 /**
@@ -48,6 +67,11 @@ export function number(count) {
  */
 export function plural(count, noun) {
   return `${number(count)} ${noun}${String(count) === "1" ? "" : "s"}`;
+}
+
+/** @param {string} timestamp  As PostgreSQL prints it, with its offset. */
+export function dateOf(timestamp) {
+  return new Date(timestamp.replace(" ", "T").replace(/[+-]\d\d$/, "$&:00"));
 }
 
 /**

@@ -1,7 +1,8 @@
 // The parts that all pages share.
 
 import { element, h } from "./dom.js";
-import { clock, exact } from "./text.js";
+import { keyed, rememberFocus } from "./focus.js";
+import { clock, dateOf, exact } from "./text.js";
 
 /**
  * @import { Call, Database, Failure } from "./api.js"
@@ -21,6 +22,8 @@ const BAD_STATES = [
   "unresolved",
 ];
 const NEUTRAL_STATES = ["corrected", "restored", "retried", "discarded"];
+// One in quotes is a user's value, or a part of a statement.
+const TIMESTAMP = /(?<!["'])(\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:\.\d+)?[+-]\d\d(?::\d\d)?)(?!:?\d|["'])/;
 
 /**
  * @param {string} page
@@ -57,11 +60,34 @@ export function findLink(id) {
 }
 
 /**
+ * The address of a row has the id of its message too, by which that is found when the row has gone.
+ * @param {string} page  "message" or "outbox".
+ * @param {Database} db
+ * @param {{ id: string, message_id: string | null }} row
+ */
+export function messageAddress(page, db, { id, message_id }) {
+  return address(page, { id, ...(message_id !== null && { of: message_id }) }, db);
+}
+
+/**
+ * @param {string} page
+ * @param {Database} db
+ * @param {{ id: string, message_id: string | null }} row
+ */
+export function messageLink(page, db, row) {
+  return link(messageAddress(page, db, row), row.message_id === null ? "without an id" : exact(row.message_id));
+}
+
+/**
+ * The second click of a double click does nothing, because another button may be under the pointer by then.
  * @param {string} label
- * @param {() => unknown} onclick
+ * @param {() => unknown} action
  * @param {{ className?: string, about?: string }} options  `about` tells equal buttons apart.
  */
-export function button(label, onclick, { className = "", about = "" } = {}) {
+export function button(label, action, { className = "", about = "" } = {}) {
+  const onclick = (/** @type {MouseEvent} */ event) => {
+    if (event.detail <= 1) action();
+  };
   return element(
     "button",
     { type: "button", onclick, className, ariaLabel: about ? `${label}: ${about}` : null },
@@ -92,11 +118,19 @@ export function stateBadge(state) {
   return badge(state.replaceAll("_", " "), toneOf(state));
 }
 
-/** @param {string | null} timestamp  As PostgreSQL prints it in UTC. */
+/** @param {string | null} timestamp  As PostgreSQL prints it. */
 export function time(timestamp) {
   if (timestamp === null) return "–";
-  const date = new Date(`${timestamp.replace(" ", "T")}:00`);
+  const date = dateOf(timestamp);
   return element("time", { title: timestamp }, Number.isNaN(date.getTime()) ? timestamp : clock(date));
+}
+
+/**
+ * A text that acemq has written, with its times in the browser's zone like all others.
+ * @param {string | null} text
+ */
+export function withLocalTimes(text) {
+  return text?.split(TIMESTAMP).map((piece, place) => (place % 2 === 1 ? time(piece) : piece));
 }
 
 /** @param {Content[]} content */
@@ -131,9 +165,10 @@ export function pageTitle(above, title, ...beside) {
  * On a narrow screen each row becomes a block, whose cells have the headings as labels.
  * @template Row
  * @param {Row[]} rows
+ * @param {(row: Row) => string} keyOf  Tells a row from the others, so that the focus stays in it.
  * @param {{ heading: string, cell: (row: Row) => Content, kind?: "wide" | "number" | "actions" }[]} columns
  */
-export function table(rows, columns) {
+export function table(rows, keyOf, columns) {
   const headings = columns.map(({ heading, kind = "" }) => element("th", { className: kind }, heading));
   const lines = rows.map((row) => {
     const cells = columns.map(({ heading, cell, kind = "" }) => {
@@ -141,7 +176,7 @@ export function table(rows, columns) {
       node.dataset.label = heading;
       return node;
     });
-    return h("tr", cells);
+    return keyed(`${columns[0]?.heading} ${keyOf(row)}`, h("tr", cells));
   });
   return h("table", h("thead", h("tr", headings)), h("tbody", lines));
 }
@@ -164,7 +199,11 @@ export function sqlBlock(sql) {
  */
 export function openDialog(title, ...content) {
   const dialog = element("dialog", { ariaLabel: title }, h("div.stack", h("h2", title), content));
-  dialog.addEventListener("close", () => dialog.remove());
+  const restoreFocus = rememberFocus();
+  dialog.addEventListener("close", () => {
+    dialog.remove();
+    restoreFocus();
+  });
   document.body.append(dialog);
   dialog.showModal();
   return dialog;
