@@ -32,7 +32,7 @@ def set_up(shop, ledger):
 def begin(shop, ledger):
     """Place the orders that billing cannot take, and send the charge that holds its key in the ledger."""
     shop.sql(code_block(PAGE, "sql", containing="count(place_order"))
-    shop.sql(code_block(PAGE, "sql", containing="45,00"))
+    shop.sql(code_block(PAGE, "sql", containing='"euros": "45,00"'))
     await_until(lambda: shop.value("SELECT count(*) FROM acemq.dead_letters") == DOLLAR_ORDERS + 2,
                 what=lambda: shop.sql("SELECT to_jsonb(c) FROM acemq.consumers c"))
     await_until(lambda: ledger.sql("SELECT held FROM acemq.dead_letters") == [(1,)],
