@@ -120,7 +120,8 @@ def test_a_read_cannot_write(offline):
                    ALTER VIEW acemq.queues RENAME TO former_queues;
                    CREATE FUNCTION write() RETURNS text LANGUAGE sql
                    AS $$ INSERT INTO public.written DEFAULT VALUES RETURNING 'q.dlq' $$;
-                   CREATE VIEW acemq.queues AS SELECT write() AS name, 1 AS messages, 0 AS consumers, now() AS checked_at;
+                   CREATE VIEW acemq.queues AS
+                   SELECT write() AS name, 1 AS messages, 0 AS consumers, now() AS checked_at;
                    GRANT SELECT ON acemq.queues TO PUBLIC""")
     with Console(dbname) as console:
         assert console.call("dead_queues")["error"]["code"] == "25006"
