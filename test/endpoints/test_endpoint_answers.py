@@ -74,7 +74,7 @@ def test_downtime_costs_no_attempt(db, app, relay):
     app.front = lambda request: Answer(200, "broken release")
     app.start()
     await_finding(db, "consumers", "must get 401, but the endpoint answered 200: broken release")
-    assert "continues by itself" in db.value("SELECT hint FROM acemq.doctor() WHERE \"check\" = 'consumers'")
+    assert "resumes automatically" in db.value("SELECT hint FROM acemq.doctor() WHERE \"check\" = 'consumers'")
     assert app.posts() == []
     app.front = lambda request: None
     await_consumer(db, acked=20, state="consuming", problem=None, retried=0)

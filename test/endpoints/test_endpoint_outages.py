@@ -99,7 +99,7 @@ def test_a_message_that_has_failed_ten_attempts_is_a_problem_while_others_flow(d
     publish_numbers(db, [1])
     await_consumer(db, acked=1)
     await_finding(db, "consumers", "a message has failed 10 attempts, and is still retried")
-    assert "An outage behind the route needs no call" in hint(db, "consumers")
+    assert "the messages are retried automatically" in hint(db, "consumers")
 
 
 @pytest.mark.long_only

@@ -62,9 +62,9 @@ BEGIN
     IF stop ->> 'message' IS NULL THEN
         RAISE object_not_in_prerequisite_state USING
             MESSAGE = format('consumer "%s" has not stopped at a message', name),
-            HINT = 'See its state and problem in acemq.consumers.  To let a held key go on without '
+            HINT = 'See its state and problem in acemq.consumers.  To continue a held key without '
                    'its dead letter, call acemq.dead_letter_discard().  After any other stop, '
-                   'deal with the cause and call acemq.consumer_resume().';
+                   'fix the cause and call acemq.consumer_resume().';
     END IF;
     UPDATE acemq.consumer t
     SET stopped = NULL,

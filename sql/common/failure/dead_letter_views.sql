@@ -44,7 +44,8 @@ FROM acemq._visible_dead_letter d
 WHERE d.kind IN ('dead_lettered', 'parked') AND d.awaits IS NULL;
 
 COMMENT ON VIEW acemq.dead_letters IS
-    'the messages that consumers have dead-lettered or parked, except those that went to queues. An operator sees all, another role those of its consumers';
+    'the messages that have failed permanently in a consumer, except those that went to queues. Messages '
+    'that only wait are in acemq.held_messages. An operator sees all, another role those of its consumers';
 COMMENT ON COLUMN acemq.dead_letters.id IS 'the argument of dead_letter_retry() and dead_letter_discard()';
 COMMENT ON COLUMN acemq.dead_letters.consumer IS 'the consumer that gave up on the message, which may have been dropped since';
 COMMENT ON COLUMN acemq.dead_letters.queue IS 'the queue or stream that the message was read from';
@@ -60,12 +61,12 @@ COMMENT ON COLUMN acemq.dead_letters.error IS 'why the consumer gave up';
 COMMENT ON COLUMN acemq.dead_letters.error_code IS 'the SQLSTATE, if the last attempt raised an error';
 COMMENT ON COLUMN acemq.dead_letters.error_context IS 'the functions in which that error was raised, innermost first';
 COMMENT ON COLUMN acemq.dead_letters.failed_at IS 'when the consumer gave up';
-COMMENT ON COLUMN acemq.dead_letters.ordering_key IS 'the ordered_by value that it holds; null if it holds no key';
+COMMENT ON COLUMN acemq.dead_letters.ordering_key IS 'the ordering key whose later messages wait for it; null if it holds no key';
 COMMENT ON COLUMN acemq.dead_letters.held IS 'how many messages wait behind it; null if it holds no key';
 COMMENT ON COLUMN acemq.dead_letters.version IS 'as in acemq.message';
 COMMENT ON COLUMN acemq.dead_letters.content_type IS 'as in acemq.message';
 COMMENT ON COLUMN acemq.dead_letters.routing_key IS 'the one under which it was first published';
-COMMENT ON COLUMN acemq.dead_letters.first_payload IS 'first_body as JSON; null if that is no JSON';
+COMMENT ON COLUMN acemq.dead_letters.first_payload IS 'first_body as JSON; null if that is not JSON';
 COMMENT ON COLUMN acemq.dead_letters.first_body IS
     'the body before any correction, which dead_letter_restore() puts back; null if none is kept';
 COMMENT ON COLUMN acemq.dead_letters.cause IS
@@ -103,7 +104,7 @@ COMMENT ON COLUMN acemq.held_messages.attempts IS 'how many of its attempts have
 COMMENT ON COLUMN acemq.held_messages.error IS 'why it has last failed, was postponed, or waits for a release';
 COMMENT ON COLUMN acemq.held_messages.error_code IS 'the SQLSTATE, if its last attempt raised an error';
 COMMENT ON COLUMN acemq.held_messages.received_at IS 'when the broker delivered it';
-COMMENT ON COLUMN acemq.held_messages.due_at IS 'when its retry or postponement is due; null if it waits only for its turn';
+COMMENT ON COLUMN acemq.held_messages.due_at IS 'when its retry or postponement is due; null if it waits only for an earlier message or a release';
 COMMENT ON COLUMN acemq.held_messages.version IS 'as in acemq.dead_letters';
 COMMENT ON COLUMN acemq.held_messages.content_type IS 'as in acemq.dead_letters';
 COMMENT ON COLUMN acemq.held_messages.routing_key IS 'as in acemq.dead_letters';

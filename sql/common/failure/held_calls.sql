@@ -60,7 +60,8 @@ CREATE OR REPLACE FUNCTION acemq._refuse_running_row(row_id bigint) RETURNS void
 BEGIN
     RAISE object_not_in_prerequisite_state USING
         MESSAGE = format('the message of row %s is being handled', row_id),
-        HINT = 'Try again later.  If it stays so, first commit acemq.consumer_pause().';
+        HINT = 'Try again later.  If the error persists, call acemq.consumer_pause() and commit '
+               'before you try again.';
 END $$;
 COMMENT ON FUNCTION acemq._refuse_running_row IS 'internal: refuses a correction or a discard';
 

@@ -104,7 +104,7 @@ BEGIN
         acemq._findings_in('acemq.held_messages', stranded.count, 'with held messages and no consumer',
                            stranded.example),
         CASE WHEN stranded.count > 0 THEN
-            'Define that consumer again, which handles them first and in their order.  To give them up '
+            'Define that consumer again, and it handles them first and in their order.  To delete them '
             'instead, call acemq.dead_letter_discard() for its rows in acemq.held_messages, and then '
             'for those in acemq.dead_letters.' END;
 END $$;

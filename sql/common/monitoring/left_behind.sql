@@ -70,8 +70,9 @@ BEGIN
         acemq._findings_in('acemq.consumers', count(*), 'read by different handlers, or out of order',
                              (array_agg(format('queue "%s" has the consumers "%s"', queue, array_to_string(names, '", "'))
                                         ORDER BY cardinality(names) DESC, queue))[1]),
-        format('Each gets only some of the messages, and passes the keys that the others hold.  If all need '
-               'every message, give each its own queue.  If they share the work, keep one and raise its '
+        format('Each gets only some of the messages, so those of one ordering key can be handled out of '
+               'order.  If all need every message, give each its own queue.  '
+               'If they share the work, keep one and raise its '
                '"concurrency", or give all "ordered_by": "none".  Otherwise remove the one that is left '
                'over, for example with %s',
                acemq._statement('consumer_drop', acemq._literal((array_agg(names[1] ORDER BY cardinality(names) DESC, queue))[1])))

@@ -72,8 +72,8 @@ BEGIN
                    worst.consumer, worst.first_id, worst.first_key,
                    CASE WHEN worst.is_critical THEN ', and has accepted no message meanwhile' END)),
         'The later messages of that key wait behind it.  If the handler waits for one of them, let it '
-        'accept the message and finish the work later, or set "ordered_by": "none".  To give the '
-        'message up, call acemq.dead_letter_discard(id).  The option give_up_after limits such waits.';
+        'accept the message and finish the work later, or set "ordered_by": "none".  To delete the '
+        'message, call acemq.dead_letter_discard(id).  The option give_up_after limits such waits.';
 END $$;
 COMMENT ON FUNCTION acemq._check_postponed_keys IS
     'internal: checks that no message is postponed again and again while others wait behind it';
