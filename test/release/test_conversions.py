@@ -33,7 +33,8 @@ READER = """
     INSERT INTO acemq.consumer_position (consumer, start, error)
     SELECT id, 'first', 'failed at offset 7: ' || %s FROM acemq.consumer WHERE name = 'reader'"""
 ADD_ROWS = """
-    INSERT INTO acemq.dead_letter (attempts, consumer_id, consumer, run_as, queue, kind, error, headers, properties, body)
+    INSERT INTO acemq.dead_letter (attempts, consumer_id, consumer, run_as, queue, kind, error, headers,
+                                   properties, body)
     SELECT 1, id, name, run_as, queue, kind, error, '{}', properties, '{}'
     FROM acemq.consumer, (VALUES (1, 'dead_lettered', %s, %s), (2, 'parked', 'no', '\\xff'::bytea),
                                  (3, 'held', NULL, '\\x0000')) rows (place, kind, error, properties)
@@ -76,7 +77,8 @@ def test_by_the_upgrade(own_cluster: Cluster, install: str) -> None:
 @pytest.mark.parametrize("has_triggers", [True, long_only(False)])
 def test_after_a_restore(own_cluster: Cluster, install: str, has_triggers: bool, tmp_path: Path) -> None:
     # Without their triggers, the only rows of these two tables would collide with those of the new install.
-    options = [] if has_triggers else ["--disable-triggers", "--exclude-table-data=acemq.(settings|schema_registry_seq)"]
+    single_rows = "--exclude-table-data=acemq.(settings|schema_registry_seq)"
+    options = [] if has_triggers else ["--disable-triggers", single_rows]
     with upgrading(own_cluster, install, "3.0.0") as (db, _, _):
         stops = fill(db, install)
         client(db, "pg_dump", "--data-only", *options, "--file", tmp_path / "dump.sql")
