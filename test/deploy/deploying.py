@@ -17,7 +17,8 @@ STRICT = "SET LOCAL acemq.deploy_strict = on;"
 LENIENT = "SET LOCAL acemq.deploy_strict = off;"
 
 # The reasons for which a file can omit an event, as the deploy's error introduces the lines for each.
-ROLLBACK, MEANT, TAKEN_OVER = "If this is a rollback", "If it is meant", "If another service takes"
+ROLLBACK, MEANT = "If this is a rollback", "If the removal is intended"
+TAKEN_OVER = "If another service takes"
 
 
 def script(*calls, name="shop"):

@@ -60,4 +60,4 @@ def test_the_error_says_when_an_event_may_be_removed(offline: Database) -> None:
     without_schema = error_of(offline.sql, script(*service("refunds", "refunds", [OLD, NEW]), *schemas(NEW))).pgerror
     for text in without_binding, without_schema:
         assert "until no sender can be rolled back to it" in text and "once nobody sends it" in text
-    assert "If no queue takes an event, its sender holds" in without_binding
+    assert "If no queue is bound for an event, its sender cannot publish it" in without_binding

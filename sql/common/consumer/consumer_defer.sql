@@ -22,7 +22,7 @@ BEGIN
         hint := 'Pass the type or routing key without them.';
     ELSIF event COLLATE "C" ~ '([*]|(^|[.])#)($|[.])' THEN
         problem := 'has a wildcard';
-        hint := 'Name each type or routing key by itself.';
+        hint := 'Wildcards are not supported.  Name each type or routing key separately.';
     END IF;
 END
 $$;
@@ -41,7 +41,7 @@ BEGIN
         PERFORM acemq._refuse('22023', argument, fault.problem, fault.hint);
     ELSIF strpos(event COLLATE "C", ',') > 0 THEN
         RAISE NOTICE 'the event "%" has a comma, and counts as one name', event
-            USING HINT = 'If you meant several events, name each by itself.';
+            USING HINT = 'If you meant several events, name each one separately.';
     END IF;
 END
 $$;
@@ -64,7 +64,7 @@ BEGIN
     c := acemq._consumer_for_update(caller, name COLLATE "default");
     IF c.mode = 'saga' OR c.handler = 'acemq._state_handle' THEN
         PERFORM acemq._refuse('22023', 'name', 'is the consumer of a saga or a published view',
-                              'It gets no events.  To halt it, call acemq.consumer_pause().');
+                              'It has no events that could be deferred.  To stop it, call acemq.consumer_pause().');
     END IF;
     UPDATE acemq.consumer SET deferred = coalesce(deferred, '{}') || jsonb_build_object(event, true)
     WHERE id = c.id AND jsonb_exists(deferred, event) IS NOT TRUE;
@@ -75,7 +75,8 @@ COMMENT ON FUNCTION acemq._consumer_defer IS 'internal: consumer_defer() on beha
 CREATE OR REPLACE FUNCTION acemq.consumer_defer(name text, event text) RETURNS void
     LANGUAGE sql RETURN acemq._consumer_defer(current_user::acemq._caller, name, event);
 COMMENT ON FUNCTION acemq.consumer_defer IS
-    'lets the messages of a type or routing key wait, until the consumer is defined without this call';
+    'makes the messages of a type or routing key wait instead of reaching the handler, until the '
+    'consumer is defined without this call';
 
 CREATE OR REPLACE FUNCTION acemq._defer_statement(consumer text, event text) RETURNS text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp

@@ -68,8 +68,8 @@ BEGIN
         RAISE NOTICE 'consumer "%" still has % dead letter% that hold% an ordering key',
             c.name, dead_letters, CASE WHEN dead_letters > 1 THEN 's' ELSE '' END,
             CASE WHEN dead_letters > 1 THEN '' ELSE 's' END
-            USING HINT = 'This call retries none.  Find their errors in acemq.dead_letter_groups, and retry or '
-                         'discard each group.';
+            USING HINT = 'Resuming a consumer does not retry dead letters.  Find their errors in '
+                         'acemq.dead_letter_groups, and retry or discard each group.';
     END IF;
 END $$;
 COMMENT ON FUNCTION acemq._consumer_resume IS 'internal: consumer_resume() on behalf of the caller';
@@ -90,4 +90,5 @@ AS $$
     FROM acemq.consumer c WHERE c.name = $1 COLLATE "C"
 $$;
 COMMENT ON FUNCTION acemq.consumer_resume_effects IS
-    'returns how many retries consumer_resume() would make due, and how many waiting messages it would release';
+    'returns how many delayed retries consumer_resume() would make due, and how many messages that '
+    'wait for a release it would deliver';

@@ -7,7 +7,7 @@
 CREATE OR REPLACE FUNCTION acemq._confirmation_lines() RETURNS text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT acemq._lines_to_add('If it is meant, add for one release, just before acemq.deploy_end()',
+    SELECT acemq._lines_to_add('If the removal is intended, add for one release, just before acemq.deploy_end()',
                                '{SET LOCAL acemq.deploy_strict = off;}')
 $$;
 COMMENT ON FUNCTION acemq._confirmation_lines IS
@@ -20,7 +20,7 @@ CREATE OR REPLACE FUNCTION acemq._warn_of_dropped_events(c acemq.consumer, old a
     RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT acemq._warn(
-        format('the file omits %s from the events of reader "%s", which would pass over those messages',
+        format('the deploy omits %s from the events of reader "%s", which would pass over those messages',
                acemq._event_list(array_agg(event ORDER BY event)), c.name),
         concat_ws(E'\n  ',
             acemq._lines_to_add('If this is a rollback, let the reader wait for the next release, and add',
@@ -37,7 +37,7 @@ CREATE OR REPLACE FUNCTION acemq._warn_of_removed_events(c acemq.consumer, old a
     RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT acemq._warn(
-        format('the file omits the option "events" of reader "%s", whose handler would get every message',
+        format('the deploy omits the option "events" of reader "%s", whose handler would get every message',
                c.name),
         concat_ws(E'\n  ',
             acemq._lines_to_add(
@@ -99,14 +99,14 @@ AS $$
         WHERE other -> 'queue' = one -> 'queue'
           AND acemq._binding_demands(other) <@ acemq._binding_demands(one))
     SELECT acemq._warn(
-        format('the file omits binding "%s"%s, but stream "%s" keeps its bindings, so reader "%s" '
+        format('the deploy omits binding "%s"%s, but stream "%s" keeps its bindings, so reader "%s" '
                'still gets those messages',
                min(acemq._binding_name(binding) COLLATE "C"),
                ' and ' || nullif(count(*) - 1, 0) || ' more', c.queue, c.name),
         concat_ws(E'\n  ',
             acemq._lines_to_add('If this is a rollback, let the reader wait for the next release, and add',
                                 array_agg(DISTINCT acemq._defer_line(c.name, event))),
-            'If it is meant, give the reader the option "events", with the types or routing keys that it '
+            'If the removal is intended, give the reader the option "events", with the types or routing keys that it '
             'handles.'))
     FROM unnest(omitted) binding JOIN acemq.consumer c ON c.queue = binding ->> 'queue',
          acemq._event_of(binding) event

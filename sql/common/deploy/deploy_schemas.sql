@@ -89,8 +89,8 @@ BEGIN
         name := omitted.subject;
         IF repeated IS NOT NULL THEN
             action := 'kept';
-            detail := format('the file lacks version %s, but the deploy''s version is still %s; '
-                             'raise that to remove it', omitted.highest, repeated);
+            detail := format('the deploy omits schema version %s, but its own version is still %s; '
+                             'raise the deploy''s version to remove the schema', omitted.highest, repeated);
             RETURN NEXT;
             CONTINUE;
         END IF;
@@ -105,10 +105,10 @@ BEGIN
         ELSE
             action := 'changed';
             detail := format(
-                'version from %s to %s; newer messages%s wait for this deploy''s consumers',
+                'version from %s to %s; in this deploy''s consumers, newer messages%s wait for a release',
                 omitted.highest, omitted.newest,
                 CASE WHEN acemq._level_is_forward(acemq._schema_level(name))
-                     THEN format(' that version %s cannot read', omitted.newest) END);
+                     THEN format(' that version %s does not accept', omitted.newest) END);
         END IF;
         RETURN NEXT;
     END LOOP;
@@ -126,8 +126,8 @@ AS $$
              WHEN other = '' THEN 'a migration has registered it too'
              ELSE format('deploy "%s" registers it too', other) END,
         CASE WHEN NOT EXISTS (SELECT FROM acemq.consumer WHERE deploy = this) THEN NULL
-             WHEN migrated > 0 THEN format('; this deploy''s consumers know no version above %s', migrated)
-             ELSE '; its messages wait for this deploy''s consumers' END)
+             WHEN migrated > 0 THEN format('; this deploy''s consumers have no schema above version %s', migrated)
+             ELSE '; in this deploy''s consumers, its messages wait for a release' END)
     FROM (SELECT max(deploy), max(version) FILTER (WHERE deploy = '')
           FROM acemq.deploy_schema d WHERE d.subject = $2 AND is_named) AS named (other, migrated)
 $$;
@@ -172,5 +172,5 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION acemq.schema_stop_check IS
-    'says that a file omits the schemas of a subject on purpose, so that its consumers take those '
-    'messages. Returns false if that changes nothing';
+    'declares that a deploy omits the schemas of a subject on purpose, so that its consumers pass those '
+    'messages to their handlers. Returns false if that changes nothing';

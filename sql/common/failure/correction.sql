@@ -13,7 +13,7 @@ DECLARE
 BEGIN
     IF payload IS NULL THEN
         PERFORM acemq._refuse('22004', 'payload', 'must not be null',
-                              'The column payload is null for a body that is large or is no JSON.  '
+                              'The column payload is null for a body that is large or is not JSON.  '
                               'Start from convert_from(body, ''UTF8'') instead.');
     END IF;
     PERFORM convert_from(acemq._without_bom(body), 'UTF8')::json;
@@ -220,7 +220,8 @@ COMMENT ON FUNCTION acemq._dead_letter_check IS 'internal: dead_letter_check() o
 CREATE OR REPLACE FUNCTION acemq.dead_letter_check(id bigint, payload jsonb) RETURNS text
     LANGUAGE sql RETURN acemq._dead_letter_check(current_user::acemq._caller, id, payload);
 COMMENT ON FUNCTION acemq.dead_letter_check IS
-    'checks a corrected payload as dead_letter_retry() would, and changes nothing. Returns where it breaks its schema, or null';
+    'validates a corrected payload as dead_letter_retry() would, and changes nothing. Returns how it '
+    'violates its schema, or null if it is valid';
 
 CREATE OR REPLACE FUNCTION acemq._dead_letter_check_text(caller acemq._caller, id bigint, payload text)
     RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -235,4 +236,5 @@ COMMENT ON FUNCTION acemq._dead_letter_check_text IS
 CREATE OR REPLACE FUNCTION acemq.dead_letter_check_text(id bigint, payload text) RETURNS text
     LANGUAGE sql RETURN acemq._dead_letter_check_text(current_user::acemq._caller, id, payload);
 COMMENT ON FUNCTION acemq.dead_letter_check_text IS
-    'checks a corrected text as dead_letter_correct() would, and changes nothing. Returns where it breaks its schema, or null';
+    'validates a corrected text as dead_letter_correct() would, and changes nothing. Returns how it '
+    'violates its schema, or null if it is valid';

@@ -186,7 +186,8 @@ COMMENT ON FUNCTION acemq._dead_letter_retry IS 'internal: dead_letter_retry() o
 CREATE OR REPLACE FUNCTION acemq.dead_letter_retry(id bigint, payload jsonb = NULL) RETURNS boolean
     LANGUAGE sql RETURN acemq._dead_letter_retry(current_user::acemq._caller, id, payload);
 COMMENT ON FUNCTION acemq.dead_letter_retry IS
-    'tries a row of acemq.dead_letters again, with a corrected payload if one is given and fits its schema, or ends the delay of a row of acemq.held_messages. Returns false if there is no such row';
+    'retries a row of acemq.dead_letters, optionally with a corrected payload, or ends the delay of '
+    'a row of acemq.held_messages. Returns false if there is no such row';
 
 CREATE OR REPLACE FUNCTION acemq._dead_letter_discard(caller acemq._caller, id bigint) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
@@ -216,4 +217,5 @@ COMMENT ON FUNCTION acemq._dead_letter_discard IS 'internal: dead_letter_discard
 CREATE OR REPLACE FUNCTION acemq.dead_letter_discard(id bigint) RETURNS boolean
     LANGUAGE sql RETURN acemq._dead_letter_discard(current_user::acemq._caller, id);
 COMMENT ON FUNCTION acemq.dead_letter_discard IS
-    'deletes a row of acemq.dead_letters or acemq.held_messages, and lets its key go on. Returns false if there is no such row';
+    'deletes a row of acemq.dead_letters or acemq.held_messages, so that later messages with its '
+    'ordering key no longer wait for it. Returns false if there is no such row';
