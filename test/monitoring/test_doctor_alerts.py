@@ -66,7 +66,9 @@ def evaluate(directory, cases, every):
 
 def checks_in_the_source():
     """Some have a row only under a condition."""
-    source = "".join(path.read_text() for path in pathlib.Path(TOP).glob("sql/*/monitoring/*.sql"))
+    top = pathlib.Path(TOP)
+    paths = [*top.glob("sql/*/monitoring/*.sql"), *top.glob("sql/upgrade/functions/*.sql")]
+    source = "".join(path.read_text() for path in paths)
     functions = re.findall(r"(?:RETURNS SETOF acemq._check|FUNCTION acemq.doctor\(\) RETURNS).*?\$\$;", source, re.S)
     return set(re.findall(r"(?:SELECT |_verdict\()'([\w ]+)'", "".join(functions)))
 
