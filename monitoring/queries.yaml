@@ -253,6 +253,32 @@ acemq_consume_duplicates:
     - queue: {usage: LABEL, description: "Queue"}
     - total: {usage: COUNTER, description: "Duplicates skipped"}
 
+acemq_consume_passed_over:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    sum(value) FILTER (WHERE name = 'acemq.consume.passed.over.total') AS total
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.consume.passed.over.total')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - total: {usage: COUNTER, description: "Messages that a stream reader left out because of its option events"}
+
+acemq_stream:
+  query: >-
+    SELECT pg_catalog.current_database() AS datname,
+    labels->>'consumer' AS consumer, labels->>'queue' AS queue,
+    sum(value) FILTER (WHERE name = 'acemq.stream.lag') AS lag
+    FROM acemq.metrics WHERE (SELECT pg_catalog.set_config('acemq_scrape.parts', 'consumers', true)) IS NOT NULL
+    GROUP BY labels HAVING bool_or(name = 'acemq.stream.lag')
+  metrics:
+    - datname: {usage: LABEL, description: "Database"}
+    - consumer: {usage: LABEL, description: "Consumer"}
+    - queue: {usage: LABEL, description: "Queue"}
+    - lag: {usage: GAUGE, description: "Age of the oldest message that a stream reader has not handled, in seconds"}
+
 acemq_consume_unkeyed:
   query: >-
     SELECT pg_catalog.current_database() AS datname,

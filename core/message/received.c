@@ -172,6 +172,19 @@ received_age_start(const Received *message)
 }
 
 bool
+event_is_among(const WireTable *events, WireBytes event)
+{
+	for (int i = 0; i < events->count && event.len > 0; i++)
+	{
+		const WireField *named = &events->fields[i];
+
+		if ((int) named->value.string.len == event.len && memcmp(named->value.string.data, event.data, event.len) == 0)
+			return true;
+	}
+	return false;
+}
+
+bool
 received_is_expired(const Received *message, TimestampTz time)
 {
 	return message->expires_at != 0 && time >= message->expires_at;

@@ -78,4 +78,7 @@ extern TimestampTz received_age_start(const Received *message);
 /* first_seen as on the wire: milliseconds since 1970. */
 extern int64 received_first_seen_ms(const Received *message);
 
+/* Is a message's type or routing key in this array of strings?  An empty one never is. */
+extern bool event_is_among(const WireTable *events, WireBytes event);
+
 #endif /* ACEMQ_RECEIVED_H */

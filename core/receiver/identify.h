@@ -8,6 +8,9 @@
 #include "delivery.h"
 #include "host/definitions.h"
 
+/* The ordering key of all jobs of a stream reader. */
+#define STREAM_KEY UINT64CONST(1)
+
 /* Set the job's stream offset, fingerprint and times. */
 extern void identify_message(const ConsumerSpec *definition, const BrokerDelivery *message, JobHeader *job);
 

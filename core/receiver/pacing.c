@@ -111,7 +111,7 @@ pacing_take_result(Pacing *pacing, JobHeader *job, const JobResult *result)
 		job->batch_limit = 1;
 	if (result->slows)
 		throttle_slow_down(&pacing->throttle, result->limit_us, GetCurrentTimestamp());
-	if (job->kind == JOB_CHECK || (!job_is_finished(result) && result->status != JOB_RETRY))
+	if (!job_has_message(job) || (!job_is_finished(result) && result->status != JOB_RETRY))
 		return;
 
 	if (!result->slows && pacing->throttle.pause_us > 0)

@@ -6,6 +6,7 @@
  *		status.c           its state, problem and counters
  *		subscription.c     declarations before subscribing, a channel and its acknowledgements
  *		stream.c           attaching to a stream
+ *		stream_cursor.c    the gaps in a stream, the messages that are passed over, and the lag
  *		identify.c         a message's fingerprint and ordering key
  *		delivery.c         its content, in memory or in a file
  *		backlog.c          order by key

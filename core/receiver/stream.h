@@ -31,7 +31,8 @@ extern void stream_add_offset(const StreamPosition *position, WireTable *argumen
 extern bool stream_start_is_repeatable(const StreamPosition *position);
 
 /* Why the first message after attaching shows that the reader must not go on; NULL if it may. */
-[[nodiscard]] extern const char *stream_check_first(const StreamPosition *position, const JobHeader *job);
+[[nodiscard]] extern const char *stream_check_first(const StreamPosition *position, const JobHeader *job,
+                                                    const char *reader);
 
 /* The problem of a reader whose stored message is not in the stream. */
 extern const char *stream_lacks_position(const StreamPosition *position);

@@ -34,6 +34,7 @@
 	X(attempts)  /* sum of the attempt numbers, over all outcomes */ \
 	X(unkeyed) \
 	X(unordered) /* finished without the key of ordered_by */ \
+	X(passed_over) /* by a stream reader, because of its option "events"; they are no attempts */ \
 	X(answered) \
 	X(refused)   /* see JobResult */ \
 	X(unanswerable) \

@@ -127,7 +127,7 @@ def assert_recreated(db, user):
         assert warnings_of_resume(copy) == []
 
 
-@pytest.mark.extension_only("the plain install has no sagas, stream readers or steps")
+@pytest.mark.extension_only("the plain install has no sagas or steps")
 def test_the_extension(offline):
     offline.sql(TOPOLOGY_AND_SCHEMAS, {"odd": ODD})
     offline.sql(FUNCTIONS)

@@ -82,7 +82,6 @@ def test_a_removed_consumer_does_not_return_beside_another(db: Database) -> None
     assert_refused(db, LENIENT + script(*BILLING, *service("a", "second")))
 
 
-@pytest.mark.extension_only("streams need the extension")
 def test_a_stream_has_any_number_of_readers(db: Database) -> None:
     db.sql(LENIENT + script(*reader("one"), *reader("two")))
     assert competing(db) is None

@@ -8,8 +8,6 @@ from consuming import handler
 from deploying import LENIENT, ROLLBACK, STRICT, advance, deploy, deploy_pasted, lines_for, script, warnings_of
 from failures import error_of
 
-pytestmark = pytest.mark.extension_only("streams need the extension")
-
 BOTH = ["paid", "refunded"]
 DEFER = "consumer_defer('r', 'refunded')"
 UNBINDS = """SELECT name FROM acemq.topology WHERE definition @> '{"bound": false}'"""

@@ -63,6 +63,8 @@ SELECT set_eq($$SELECT function FROM may WHERE yes AND role = 'acemq_test_consum
                     '_state_digests', '_state_read', '_state_digest', '_state_rows', '_state_key_pages', '_state_heal',
                     '_consume_definitions', '_consume_version', '_consume_field', '_consume_claim', '_consume_flush',
                     '_consume_held_read', '_consume_held_write',
+                    '_consume_position', '_consume_free_position', '_consume_pin', '_consume_advance',
+                    '_consume_examine_position', '_consume_halt', '_consume_is_next', '_consume_record_step',
                     '_consume_copy', '_consume_prefetch', '_consume_stop', '_consume_use_skip', '_consume_report',
                     '_consume_renew_reports', 'endpoint', '_consume_admit', '_consume_record',
                     '_consumer_stats', '_saga_handle', '_saga_begin_step', '_saga_end_step'], 'the set consumer');

@@ -133,6 +133,7 @@ SELECT acemq._consume_admit(id, xmin::text::bigint, '{k}', '{t}', ARRAY[acemq.ma
        acemq._consume_claim('k')
 FROM acemq.consumer WHERE name = 'route';
 SELECT acemq._consume_record(id, '{k, k}', '{t, t}', '1 day') FROM acemq.consumer WHERE name = 'route';
+SELECT acemq._halt_if_ahead(id, 'k', '{1, 0, 1, 2}') FROM acemq.consumer WHERE name = 'route';
 -- == state
 INSERT INTO published VALUES (1);
 SELECT acemq.state_add('', 'n', 'published', 1), acemq.state_add('', 'n', 'published', 2, queue => 'sink');

@@ -43,6 +43,6 @@ CREATE OR REPLACE FUNCTION acemq._empty_report() RETURNS jsonb LANGUAGE sql IMMU
           FROM unnest('{acked, duplicate, retried, in_progress, rejected, dead_lettered, parked, skipped}'::text[]) outcome,
                unnest('{"", _us}'::text[]) unit
           UNION ALL SELECT unnest('{in_flight, attempts, unkeyed, answered, unanswerable, set_aside_failed, crashes, batches, batched,
-                                     absorbed, refused, unordered}'::text[])) AS k (key)
+                                     absorbed, refused, unordered, passed_over}'::text[])) AS k (key)
 $$;
 COMMENT ON FUNCTION acemq._empty_report IS 'internal: the counters of a consumer that no process has reported';

@@ -18,7 +18,7 @@ $$;
 COMMENT ON FUNCTION acemq._is_served IS
     'internal: whether the acemq-relay that is calling serves a consumer';
 
--- An ordered consumer is served by the process that has its lease.  `action` is one of these:
+-- An ordered consumer or a stream reader is served by the process that has its lease.  `action` is one of these:
 --
 --   take      renew the process's leases, and take those that are free or have expired
 --   keep      take no expired ones: after an outage, their holders need a moment to renew them
@@ -41,7 +41,7 @@ BEGIN
     INSERT INTO acemq.consumer_lease AS old (consumer, process, until)
     SELECT c.id, $1, at + lease FROM acemq.consumer c
     LEFT JOIN acemq.consumer_lease l ON l.consumer = c.id
-    WHERE acemq._is_served(c.run_as, c.handler, endpoints) AND c.ordered_by IS NOT NULL
+    WHERE acemq._is_served(c.run_as, c.handler, endpoints) AND acemq._needs_lease(c)
       AND (SELECT acemq._caller_misfit()) IS NULL
       AND (l.consumer IS NULL OR CASE WHEN l.process = $1 THEN l.until < at + lease * 0.75
                                       ELSE l.until < at AND action = 'take' END)
@@ -51,7 +51,7 @@ BEGIN
     WHERE old.process = $1 OR old.until < at;
 END $$;
 COMMENT ON FUNCTION acemq._consume_lease IS
-    'internal: takes, renews or releases the leases of a process on ordered consumers';
+    'internal: takes, renews or releases the leases of a process on ordered consumers and stream readers';
 
 -- The result is JSON, so that a later release can add keys.  managed/consumer/consumers.c reads it.
 CREATE OR REPLACE FUNCTION acemq._consume_definitions(
@@ -65,8 +65,9 @@ DECLARE
     consumers jsonb;
 BEGIN
     PERFORM acemq._consume_check_owner();
-    IF EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user AND ordered_by IS NOT NULL) THEN
+    IF EXISTS (SELECT FROM acemq.consumer c WHERE run_as = session_user AND acemq._needs_lease(c)) THEN
         PERFORM acemq._consume_lease(process, lease, action, endpoints);
+        PERFORM acemq._add_positions();
     END IF;
     SELECT jsonb_agg(to_jsonb(c) || jsonb_build_object(
                'generation', c.xmin::text::bigint, 'is_endpoint', acemq._is_endpoint(c.handler),
@@ -74,26 +75,30 @@ BEGIN
                'source', coalesce(c.moving_from[1], c.queue),
                'shape', hashtextextended(
                    ROW(coalesce(c.moving_from[1], c.queue), c.ordered_by, r.rolcanlogin,
-                       acemq._is_endpoint(c.handler))::text,
+                       acemq._is_endpoint(c.handler), p.epoch, wanted_events)::text,
                    (misfit IS NOT NULL)::integer),
+               'epoch', p.epoch, 'wanted_events', wanted_events,
                'timeout', acemq._microseconds(c.timeout),
                'give_up_after', acemq._microseconds(c.give_up_after),
                'retry_delay', acemq._microseconds(c.retry_delay),
                'retry_delay_max', acemq._microseconds(c.retry_delay_max),
-               'standby', c.ordered_by IS NOT NULL AND l.process IS DISTINCT FROM $1
+               'standby', acemq._needs_lease(c) AND l.process IS DISTINCT FROM $1
                           AND misfit IS NULL,
                -- The default order must not stop a queue that other clients share.
                'took_over', l.took_over AND NOT acemq._has_default_order(c),
                'prefetch', acemq._subscription_prefetch(c.prefetch, c.concurrency, c.ordered_by),
-               'halted', c.stopped IS NOT NULL,
+               'halted', c.stopped IS NOT NULL OR p.error IS NOT NULL,
                'problem', CASE
                    WHEN misfit IS NOT NULL THEN misfit
+                   WHEN p.error IS NOT NULL THEN p.error
                    WHEN c.stopped IS NOT NULL THEN c.stopped ->> 'problem'
                    WHEN NOT r.rolcanlogin
                    THEN format('role "%s" is not permitted to log in', c.run_as) END)
            ORDER BY c.name) INTO consumers
     FROM acemq.consumer c JOIN pg_roles r ON r.rolname = c.run_as
+    CROSS JOIN acemq._wanted_events(c.events, c.deferred) wanted_events
     LEFT JOIN acemq.consumer_lease l ON l.consumer = c.id
+    LEFT JOIN acemq.consumer_position p ON p.consumer = c.id
     WHERE acemq._is_served(c.run_as, c.handler, endpoints);
 
     RETURN jsonb_build_object(
@@ -122,14 +127,19 @@ CREATE OR REPLACE FUNCTION acemq._consume_version(
 AS $$
 DECLARE
     leases text;
+    positions text;
     memo constant jsonb := nullif(current_setting('acemq_waiting.memo', true), '')::jsonb;
     polled record;
 BEGIN
     PERFORM acemq._consume_check_owner();
-    IF EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user AND ordered_by IS NOT NULL) THEN
+    IF EXISTS (SELECT FROM acemq.consumer c WHERE run_as = session_user AND acemq._needs_lease(c)) THEN
         PERFORM acemq._consume_lease(process, lease, action, endpoints);
         leases := ARRAY(SELECT (consumer, l.process, took_over) FROM acemq.consumer_lease l
                         ORDER BY consumer);
+    END IF;
+    IF EXISTS (SELECT FROM acemq.consumer WHERE run_as = session_user AND stream_offset IS NOT NULL) THEN
+        -- Each message changes the rest of a position, which the program reads only to subscribe.
+        positions := ARRAY(SELECT (consumer, epoch, error) FROM acemq.consumer_position ORDER BY consumer);
     END IF;
     polled := acemq._poll_waiting(memo);
     IF polled.memo IS DISTINCT FROM memo THEN
@@ -139,7 +149,7 @@ BEGIN
         RETURN NULL;  -- The program asks again soon.
     END IF;
     RETURN hashtextextended(concat(
-        leases, pg_postmaster_start_time(), acemq.version(),
+        leases, positions, pg_postmaster_start_time(), acemq.version(),
         (SELECT oid FROM pg_database WHERE datname = current_database()),
         ARRAY(SELECT xmin FROM acemq.consumer UNION ALL SELECT xmin FROM acemq.identity),
         acemq._consume_settings_version(), acemq._subjects_digest(),

@@ -7,7 +7,10 @@ DECLARE
     counters constant jsonb := acemq._empty_report();
     count_pattern constant text := '^[0-9]{1,16}$';
 BEGIN
-    RETURN pg_column_size(report) <= 65536 AND isfinite((report ->> 'last_error_at')::timestamptz) IS NOT FALSE AND NOT EXISTS (
+    RETURN pg_column_size(report) <= 65536
+       AND isfinite((report ->> 'last_error_at')::timestamptz) IS NOT FALSE
+       AND isfinite((report ->> 'read_until')::timestamptz) IS NOT FALSE
+       AND NOT EXISTS (
         SELECT FROM jsonb_each(report) AS field (key, value), jsonb_typeof(value) kind
         WHERE CASE WHEN key = 'buckets' AND kind = 'object'
                    THEN EXISTS (SELECT FROM jsonb_each(value) bucket WHERE bucket.value::text !~ count_pattern)
@@ -31,6 +34,8 @@ BEGIN
         -- The times get a form that every session reads alike.
         FROM (SELECT e || jsonb_build_object('last_error_at', (e ->> 'last_error_at')::timestamptz,
                                              'accepted_at', (e ->> 'accepted_at')::timestamptz,
+                                             'read_until', (e ->> 'read_until')::timestamptz,
+                                             'moved_at', (e ->> 'moved_at')::timestamptz,
                                              'since', (e ->> 'since')::timestamptz)
               FROM jsonb_array_elements(consumers::jsonb) e) AS given (report)
         JOIN acemq.consumer c ON c.id = (given.report ->> 'id')::uuid AND c.run_as = session_user

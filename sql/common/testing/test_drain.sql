@@ -101,7 +101,7 @@ BEGIN
                                             ELSE format('unrecognized kind of ack: "%s"', ack.kind) END,
                     HINT = 'Return acemq.accept(), acemq.retry(), acemq.postpone(), acemq.reject() or acemq.park().';
             END IF;
-            IF verdict NOT IN ('accept', 'duplicate') THEN
+            IF verdict NOT IN ('accept', 'duplicate', 'passed_over') THEN
                 RAISE transaction_rollback;
             END IF;
         EXCEPTION WHEN OTHERS OR assert_failure THEN
@@ -138,7 +138,7 @@ BEGIN
         EXIT WHEN code IS NULL OR code NOT IN ('40001', '40P01', '55P03') OR clock_timestamp() > repeat_until;
     END LOOP;
 
-    outcome := CASE verdict WHEN 'accept' THEN 'acked' WHEN 'duplicate' THEN verdict END;
+    outcome := CASE WHEN verdict = 'accept' THEN 'acked' WHEN verdict IN ('duplicate', 'passed_over') THEN verdict END;
     IF outcome IS NULL AND c.mode = 'saga' AND handler.problem IS NULL THEN
         outcome := acemq._test_execute(current_user, path, format(
             'SELECT acemq._test_saga_failed(($1).correlation_id, %L, %L)', reason, verdict <> 'retry'), m);

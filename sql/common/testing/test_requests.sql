@@ -56,6 +56,7 @@ DECLARE
     failures integer := 0;
 BEGIN
     FOREACH m IN ARRAY messages LOOP
+        CONTINUE WHEN acemq._passes_over(c, m.type, m.routing_key);
         lane := (acemq._test_place(c, m)).lane;
         -- A message whose key is unknown waits for all keys, and all later ones wait behind it.
         IF lane = ANY (held_lanes) OR acemq._test_key_waits(c, m)

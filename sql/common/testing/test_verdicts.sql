@@ -225,7 +225,10 @@ DECLARE
     key_type text;
     key_verdict text;
 BEGIN
-    IF c.skips IS NOT NULL AND jsonb_exists(c.skips, acemq._test_message_name(m)) THEN
+    IF acemq._passes_over(c, m.type, m.routing_key) THEN
+        verdict := 'passed_over';
+        RETURN;
+    ELSIF c.skips IS NOT NULL AND jsonb_exists(c.skips, acemq._test_message_name(m)) THEN
         verdict := 'skip';
         RETURN;
     ELSIF acemq._test_deferred_event(c, m) IS NOT NULL THEN

@@ -1,10 +1,3 @@
-CREATE FUNCTION acemq._stream_reader_changed() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN END';
-CREATE TRIGGER stream_reader BEFORE INSERT OR UPDATE OF paused OR DELETE ON acemq.consumer
-    FOR EACH ROW EXECUTE FUNCTION acemq._stream_reader_changed();
-ALTER TABLE acemq.consumer ENABLE ALWAYS TRIGGER stream_reader;
-COMMENT ON TRIGGER stream_reader ON acemq.consumer IS
-    'checks stream_offset, lets a resumed reader try again, and removes the position of a dropped one';
-
 CREATE FUNCTION acemq._consumers_changed() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN END';
 CREATE TRIGGER wake_receiver BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON acemq.consumer
     FOR EACH STATEMENT EXECUTE FUNCTION acemq._consumers_changed();

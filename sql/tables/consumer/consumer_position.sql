@@ -30,3 +30,10 @@ COMMENT ON COLUMN acemq.consumer_position.failed_message_id IS
     'while there is an error, the id of the message at which the reader has stopped';
 COMMENT ON COLUMN acemq.consumer_position.stop IS
     'while there is an error, the record of the stop, as in acemq.consumer.stopped';
+
+CREATE FUNCTION acemq._stream_reader_changed() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN END';
+CREATE TRIGGER stream_reader BEFORE INSERT OR UPDATE OF paused OR DELETE ON acemq.consumer
+    FOR EACH ROW EXECUTE FUNCTION acemq._stream_reader_changed();
+ALTER TABLE acemq.consumer ENABLE ALWAYS TRIGGER stream_reader;
+COMMENT ON TRIGGER stream_reader ON acemq.consumer IS
+    'checks stream_offset, lets a resumed reader try again, and removes the position of a dropped one';
