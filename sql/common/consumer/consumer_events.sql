@@ -23,17 +23,6 @@ $$;
 COMMENT ON FUNCTION acemq._checked_events IS
     'internal: checks the option "events", and returns it as it is stored';
 
--- A deferred event is not passed over, because it would never reach the release that handles it.
-CREATE OR REPLACE FUNCTION acemq._passes_over(c acemq.consumer, type text, routing_key text)
-    RETURNS boolean LANGUAGE sql IMMUTABLE
-AS $$
-    SELECT c.events IS NOT NULL
-           AND NOT c.events && ARRAY[type, routing_key] COLLATE "C"
-           AND jsonb_exists_any(c.deferred, ARRAY[type, routing_key]) IS NOT TRUE
-$$;
-COMMENT ON FUNCTION acemq._passes_over IS
-    'internal: whether a stream reader leaves out a message with this type and routing key';
-
 CREATE OR REPLACE FUNCTION acemq._event_list(events text[]) RETURNS text
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$

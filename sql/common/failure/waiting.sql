@@ -159,12 +159,28 @@ $$;
 COMMENT ON FUNCTION acemq._awaiting_stops IS
     'internal: the consumers that go on by themselves once they can read the message that stopped them';
 
+-- The type of an unreadable message is unknown, so it is never passed over.  A stop from before 5.0.0
+-- has neither name, and so ends once: the reader then passes over its message, or stops with the names.
+CREATE OR REPLACE FUNCTION acemq._needless_stops() RETURNS TABLE (id uuid, generation xid)
+    LANGUAGE sql STABLE
+AS $$
+    SELECT c.id, c.xmin
+    FROM acemq.consumer c JOIN acemq.consumer_position p ON p.consumer = c.id,
+         acemq._stop_record(NULL, p.error, p.stop) halt
+    WHERE c.events IS NOT NULL AND p.error IS NOT NULL
+      AND jsonb_exists(halt, 'message') AND NOT jsonb_exists(halt, 'unreadable')
+      AND acemq._passes_over(c, halt ->> 'type', halt ->> 'routing_key')
+$$;
+COMMENT ON FUNCTION acemq._needless_stops IS
+    'internal: the stream readers that have stopped at a message which their option "events" now leaves out';
+
 CREATE OR REPLACE FUNCTION acemq._end_readable_stops() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     halt record;
 BEGIN
     FOR halt IN SELECT (consumer).id, generation FROM acemq._awaiting_stops()
                 WHERE acemq._is_readable(consumer, awaits)
+                UNION ALL SELECT * FROM acemq._needless_stops()
     LOOP
         UPDATE acemq.consumer SET stopped = NULL WHERE id = (
             SELECT id FROM acemq.consumer WHERE id = halt.id AND xmin = halt.generation
@@ -174,7 +190,8 @@ BEGIN
         END IF;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION acemq._end_readable_stops IS 'internal: ends the stops at messages that can now be read';
+COMMENT ON FUNCTION acemq._end_readable_stops IS
+    'internal: ends the stops at messages that can now be read or passed over';
 
 -- ---- the poll ----
 
@@ -318,7 +335,7 @@ DECLARE
     has_rows boolean;
 BEGIN
     is_releasing := false;
-    has_stops := EXISTS (SELECT FROM acemq._awaiting_stops());
+    has_stops := EXISTS (SELECT FROM acemq._awaiting_stops()) OR EXISTS (SELECT FROM acemq._needless_stops());
     IF has_stops AND NOT acemq._is_fenced() THEN
         PERFORM acemq._end_readable_stops();
     END IF;
