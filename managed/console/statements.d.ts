@@ -67,6 +67,9 @@ interface Rows
     last_error_at: Nullable;
     acked: string;
     retried: string;
+    /** Of a stream reader, once it is known. */
+    lag: Nullable;
+    has_caught_up: boolean;
     waiting: Nullable;
     /** When `waiting` was counted, if that is too long ago. */
     old_count_at: Nullable;

@@ -2,14 +2,15 @@
 
 import json
 import re
+import time
 
 import pytest
 from playwright.sync_api import Page, expect
 
 from checks import await_until
-from clicking import FAILS, await_dead, button, card, dead_letter, failing_consumer, find, go, row
+from clicking import FAILS, await_dead, button, card, dead_letter, failing_consumer, find, go, refresh_until, row
 from cluster import Database
-from consuming import call, consume, publish, publish_all
+from consuming import call, consume, handler, publish, publish_all
 
 PHONE = {"width": 360, "height": 740}
 DESKTOP = {"width": 1200, "height": 800}
@@ -110,6 +111,19 @@ def an_old_count_has_its_time(db: Database, page: Page) -> None:
     expect(page.locator(".node").filter(has_text="unread")).to_contain_text(re.compile(r"2 waiting at .*\d\d:\d\d"))
 
 
+def a_reader_shows_its_lag(db: Database, page: Page) -> None:
+    """It stops at a message of two hours ago, and then catches up."""
+    db.vhost.declare("log", x_queue_type="stream")
+    consume(db, "RAISE 'no';", queue="log", declare=False, stream_offset="first")
+    publish(db, {}, "log", timestamp=int(time.time()) - 7200)
+    go(page, "now")
+    lag = page.locator('[data-label="In the queue"]')
+    refresh_until(page, lag.filter(has_text=re.compile(r"^02:0\d:\d\d behind$")))
+    handler(db, name="handle_log")
+    call(db, "consumer_resume", "log")
+    refresh_until(page, lag.filter(has_text="caught up"))
+
+
 @pytest.mark.both_installs
 def test_the_pages_show_what_is_so(db, visit):
     """The checks share a database and a page.  The counts grow old while the others run."""
@@ -125,6 +139,8 @@ def test_the_pages_show_what_is_so(db, visit):
     the_search_finds_text_in_any_spelling(db, page)
     a_card_that_is_not_current_says_so_and_recovers(db, page)
     an_old_count_has_its_time(db, page)
+    call(db, "relay_resume")
+    a_reader_shows_its_lag(db, page)
 
 
 @pytest.mark.long_only
