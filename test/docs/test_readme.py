@@ -16,9 +16,9 @@ README = TOP / "README.md"
 RECEIVE = "SELECT receive_sale(%s, %s::text::jsonb)"
 
 # What docs/operating/install.md asks for: to configure, to write and to read.
-PERMISSIONS = ("orders|sales|acemq.dlx|(welcome|billing)(.dlq|.parked)?|acemq.state.*",
-               "orders|sales|acemq.dlx|(welcome|billing)(.dlq|.parked)?|acemq.state.*|amq.default",
-               "orders|acemq.dlx|welcome|billing|billing.dlq|acemq.state.*")
+PERMISSIONS = ("orders|sales|acemq.dlx|(welcome|billing|order-log)(.dlq|.parked)?|acemq.state.*",
+               "orders|sales|acemq.dlx|(welcome|billing|order-log)(.dlq|.parked)?|acemq.state.*|amq.default",
+               "orders|order-log|acemq.dlx|welcome|billing|billing.dlq|acemq.state.*")
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ AS $$
         format('the deploy omits %s from the events of reader "%s", which would pass over those messages',
                acemq._event_list(array_agg(event ORDER BY event)), c.name),
         concat_ws(E'\n  ',
-            acemq._lines_to_add('If this is a rollback, let the reader wait for the next release, and add',
+            acemq._lines_to_add('If this is a rollback, make the reader wait for the next release by adding',
                                 array_agg(acemq._defer_statement(c.name, event) ORDER BY event)),
             acemq._confirmation_lines()))
     FROM (SELECT unnest(old.events) COLLATE "C" UNION SELECT jsonb_object_keys(old.deferred)) AS e (event)
@@ -104,7 +104,7 @@ AS $$
                min(acemq._binding_name(binding) COLLATE "C"),
                ' and ' || nullif(count(*) - 1, 0) || ' more', c.queue, c.name),
         concat_ws(E'\n  ',
-            acemq._lines_to_add('If this is a rollback, let the reader wait for the next release, and add',
+            acemq._lines_to_add('If this is a rollback, make the reader wait for the next release by adding',
                                 array_agg(DISTINCT acemq._defer_line(c.name, event))),
             'If the removal is intended, give the reader the option "events", with the types or routing keys that it '
             'handles.'))
