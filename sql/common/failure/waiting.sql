@@ -159,8 +159,8 @@ $$;
 COMMENT ON FUNCTION acemq._awaiting_stops IS
     'internal: the consumers that go on by themselves once they can read the message that stopped them';
 
--- The type of an unreadable message is unknown, so it is never passed over.  A stop from before 5.0.0
--- has neither name, and so ends once: the reader then passes over its message, or stops with the names.
+-- The type of an unreadable message is unknown, so it is never passed over.  A record without the
+-- two names ends its stop once: the reader then passes over the message, or stops again and records them.
 CREATE OR REPLACE FUNCTION acemq._needless_stops() RETURNS TABLE (id uuid, generation xid)
     LANGUAGE sql STABLE
 AS $$
