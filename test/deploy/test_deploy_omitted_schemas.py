@@ -35,7 +35,8 @@ def test_accepting_the_warning_gives_the_handler_no_message_of_the_subject(lenie
     rows = deploy(shop, *receiver())
     assert schema_changes(rows) == [("removed", "paid")] and "wait" in rows[0][3]
     assert outcomes(shop, 1, 3, 4) == ["postponed"] * 3
-    assert shop.value("SELECT min(error) FROM acemq.held_messages").startswith(UNKNOWN + "1, since the deploy no longer")
+    assert shop.value("SELECT min(error) FROM acemq.held_messages").startswith(
+        UNKNOWN + "1, since the deploy no longer")
     assert shop.sql("SET LOCAL acemq.deploy_strict = on;" + script(*receiver())) == []
 
     # The old release sends what it did before, and the new one's last instances still mark their euros.

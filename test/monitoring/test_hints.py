@@ -7,7 +7,7 @@ import pytest
 from checks import await_until
 from consuming import WAIT, await_consumer, call, publish_numbers
 from dead_rows import await_rows, consume_to_table
-from doctor import await_clean_doctor, await_finding, findings, hint, statements
+from doctor import await_clean_doctor, await_finding, findings, hint
 from manual import code_blocks
 
 
