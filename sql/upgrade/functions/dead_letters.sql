@@ -29,7 +29,8 @@ BEGIN
     IF name_at = 0 THEN
         RETURN 1;
     ELSIF field_type = 'S' THEN
-        version := substring(encode(substr(field, 6, get_byte(field, 4)), 'escape') FROM '^[0-9]{1,9}$');
+        version := substring(encode(substr(field, 6, get_byte(field, 4)), 'escape') FROM '^[0-9]{1,9}$')
+                   ::integer;
     ELSE
         version := ('x' || lpad(encode(substr(field, 2, integer_size), 'hex'), 16, '0'))
                    ::bit(64)::bigint::bit(32)::integer;
