@@ -1,5 +1,6 @@
--- The extension has always had this trigger.
-CREATE FUNCTION acemq._stream_reader_changed() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+-- The extension has always had this trigger.  The plain install has had a stub of its function.
+CREATE OR REPLACE FUNCTION acemq._stream_reader_changed() RETURNS trigger LANGUAGE plpgsql
+    AS 'BEGIN RETURN NEW; END';
 CREATE TRIGGER stream_reader BEFORE INSERT OR UPDATE OF paused OR DELETE ON acemq.consumer
     FOR EACH ROW EXECUTE FUNCTION acemq._stream_reader_changed();
 ALTER TABLE acemq.consumer ENABLE ALWAYS TRIGGER stream_reader;
